@@ -158,7 +158,7 @@ def publish(page: Page, file: Path, folder: Path, encoding: str) -> None:
     page.get_by_label("To add a table").set_input_files(file)
     if encoding:
         form = page.locator("form").filter(has=page.get_by_label("To add a table"))
-        form.get_by_text("More options, including countersigning").click()
+        form.get_by_text("More options").click()
         form.get_by_label("Character encoding").select_option(encoding)
     page.get_by_role("button", name="Upload", exact=True).click()
     page.get_by_role("radio", name="Yes. No hardware").check()

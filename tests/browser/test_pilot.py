@@ -160,12 +160,9 @@ def provide_data(pilot: Pilot) -> Path:
     form.get_by_label("Data set name").fill("visits")
     expect(ada.locator("input[type=file]:visible")).to_have_count(1)
     form.get_by_role("group", name="trusted host of helio").get_by_role("radio", name="Yes").check()
-    form.get_by_text("More options").click()
-    form.get_by_role("checkbox", name="without this machine's countersignature").check()
     form.get_by_role("button", name="Sign: provide this data").click()
     expect(ada.get_by_role("main")).to_contain_text("You have provided visits")
     encrypted = pilot.download(ada.get_by_role("link", name="Download the encrypted file"))
-    assert "pilot" in (pilot.directory / "ada/ada/countersigning.json").read_text()
     assert b"cardiology" not in encrypted.read_bytes()
     expect_progress(ada, "Waiting for helio to start the clean room.")
     return encrypted

@@ -194,7 +194,7 @@ class Service:
         claims = {"x-ms-sevsnpvm-hostdata": [self.host_data]}
         self.cgs("ada", "policy", "propose", CONTRACT, "--file", "-", "--vote", stdin=json.dumps(claims))
         self.decide()
-        put = ["secret", "put", CONTRACT, "key", "--value", "the key to the data", "--accept", "sole-decryptor"]
+        put = ["secret", "put", CONTRACT, "key", "--value", "the key to the data"]
         said = self.cgs("ada", *put, "--output", "json")
         self.secret = json.loads(said)["secretId"]
 

@@ -12,6 +12,8 @@
 // A countersigner must have signed a `countersigner` message with its key and the lineage's first contract, and must not have left.
 // From level 8, that transaction also extends the custody chain. Only a last link changes or removes a countersigner. Its own key
 // signs that link, or the spare key for a departure, and a successor starts at a stored link no earlier than the checkpoint.
+// From level 9, the spare key can also sign a successor whose state is empty, and a countersigner's first lock writes the record
+// unchanged, with a custody entry.
 //
 // Links have consecutive counts. A link is removed only with a checkpoint, and only if it precedes every countersigner's checkpoint.
 // A checkpoint must match the stored link, and exceed the member's previous checkpoint. A link must accompany each key release and
@@ -227,7 +229,7 @@ function faultOfCountersigners({ entry, state, before, after }) {
   }
   const added = [...after.countersigners].filter(([member]) => !before.countersigners.has(member));
   if (added.length === 0) {
-    return "a write that adds no countersigner";
+    return formatLevel(state) >= 9 && before.countersigners.size > 0 ? undefined : "a write that adds no countersigner";
   }
   if (added.some(([member]) => before.lastLinks.has(member))) {
     return "a countersigner that has left";
@@ -265,8 +267,10 @@ function faultOfLastLink(change) {
     lines.push(String(count), digest, successor.state, successor.publicKey);
     remaining.set(member, { ...signer, publicKey: successor.publicKey });
   } else {
-    keys.push(spareKeysOf(memberId, state.record(MEMBER_KEYS, memberId), state).spareKey);
     remaining.delete(member);
+  }
+  if (!successor || (successor.state === "" && formatLevel(state) >= 9)) {
+    keys.push(spareKeysOf(memberId, state.record(MEMBER_KEYS, memberId), state).spareKey);
   }
   if (!keys.some((key) => isSignature(signature, lines, key))) {
     return `a last link that member ${member} has not signed`;

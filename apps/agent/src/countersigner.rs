@@ -1,11 +1,8 @@
-//! Countersigns the disclosures under the contracts for which the profile's owner has required it (D153).
+//! Countersigns the disclosures under the contracts in which the profile's owner has locked data (D153).
 
 use std::time::Duration;
 
-use client::{
-    TxId,
-    countersigning::{Round, Verdict},
-};
+use client::{TxId, countersigning::Round};
 
 use crate::{agent::Inner, reply::Failure};
 
@@ -20,8 +17,7 @@ pub(crate) async fn run(agent: &Inner) {
         let found = match countersign(agent, after.take()).await {
             Ok(round) => {
                 after = round.read_at;
-                let refused = round.verdicts.iter().filter(|(_, verdict)| *verdict != Verdict::Signed);
-                refused.map(|(contract, verdict)| format!("{contract:?} is {verdict}")).collect()
+                round.refusals()
             }
             Err(why) => vec![why.message()],
         };

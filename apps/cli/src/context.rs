@@ -26,7 +26,7 @@ use tasks::{
 use crate::{
     hints::{self, FollowUp},
     output::{Format, Printer, confirmation, one_line},
-    support::{contract_name::ContractName, known_names::NameCache},
+    support::{contract_name::ContractName, countersigning, known_names::NameCache},
 };
 
 /// Timeout for updating the pinned receipt after Ctrl-C.
@@ -278,6 +278,7 @@ impl Context {
         let source = ProfileSource::new(self.profiles()?, &profile, self.pin);
         let outcome = self.run(source, profile.clone(), true, work).await;
         self.warn_of_pending_withdrawals(&profile);
+        countersigning::keep_running(self);
         outcome
     }
 
@@ -318,6 +319,12 @@ impl Context {
         let source = ProfileSource::new(profiles, &profile, self.pin);
         let outcome = self.run(source, profile.clone(), false, work).await;
         let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
+        for withdrawal in withdrawals.iter().filter(|withdrawal| pending.contains(withdrawal)) {
+            if let Err(why) = profiles.destroy_locks(&profile, withdrawal) {
+                self.note(format!("warning: could not destroy the lock key: {why}"));
+            }
+        }
+        countersigning::keep_running(self);
         let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);
         if let Some(why) = outcome.as_ref().err().and_then(TaskError::client_error)
             && withdrawals.iter().all(is_enforced)

@@ -1,6 +1,9 @@
 //! Asks for the passphrases of key files and the PINs of tokens.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use crypto::Zeroizing;
 use parking_lot::Mutex;
@@ -10,6 +13,8 @@ use text_diff::visible;
 
 /// Passphrases entered at the terminal, cached so that each is prompted for only once.
 static PASSPHRASE_CACHE: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(Vec::new());
+
+static IS_IN_BACKGROUND: AtomicBool = AtomicBool::new(false);
 
 /// Prompts at the terminal for a key file's passphrase or a token's PIN, unless it is cached.
 pub(crate) fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
@@ -28,7 +33,15 @@ pub(crate) fn typed_passphrase() -> Option<Zeroizing<String>> {
     PASSPHRASE_CACHE.lock().last().map(|(_, passphrase)| passphrase.clone())
 }
 
+/// Makes every later prompt fail. The terminal would stop a background process that reads from it.
+pub(crate) fn forbid_prompts() {
+    IS_IN_BACKGROUND.store(true, Relaxed);
+}
+
 fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
+    if IS_IN_BACKGROUND.load(Relaxed) {
+        return Err("cannot prompt for it in the background".into());
+    }
     let typed = rpassword::prompt_password(question).map(Zeroizing::new);
     typed.map_err(|why| format!("cannot prompt for it without a terminal ({why})"))
 }

@@ -51,7 +51,7 @@ pub(crate) const TOPICS: [Topic; 3] = [
         commands: &[
             "contract create", "contract edit", "contract update", "contract delete", "contract versions",
             "contract diff", "contract text", "contract verify-text", "contract spending", "contract evidence",
-            "consent show", "consent successor", "consent move", "consent leave",
+            "consent show", "consent countersign", "consent successor", "consent move", "consent leave",
             "proposal", "document", "user-document", "plan", "apply", "export", "constitution",
             "option", "login", "profile show", "profile remove", "member keygen", "member show",
             "member add", "member activate", "member set-data", "member renew", "member spare-key",

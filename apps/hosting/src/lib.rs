@@ -7,6 +7,7 @@
 //! | [`rooms`] | A clean room's workload, files, work directory and execution records, and the supervisor of all rooms |
 //! | [`demo`], `dev` | The demo, and the simulation in which a workload is developed |
 //! | [`file_store`] | The encrypted files that a node keeps for owners and trusted hosts |
+//! | [`countersigner`] | The background process that unlocks an owner's data |
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 //! | [`child_process`], [`background`], [`address`] | Local processes and their addresses |
 //!
@@ -16,6 +17,7 @@ mod active_profile;
 pub mod address;
 pub mod background;
 pub mod child_process;
+pub mod countersigner;
 pub mod demo;
 #[cfg(feature = "dev")]
 pub mod dev;

@@ -234,7 +234,7 @@ pub async fn log_in(
 /// `cgs member activate` do.
 pub async fn activate(service: &Service) -> Result {
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation: None, build: None };
-    let (assessment, _, report) = Box::pin(assess(service, expectations, &TrustedPrograms::default(), false)).await?;
+    let (assessment, _, report) = Box::pin(assess(service, expectations, &TrustedPrograms::default())).await?;
     Box::pin(service.record_verification(&assessment, &report, None, &[Risk::VirtualPlatform])).await?;
     let activated = Box::pin(service.activate(&assessment.judged)).await?;
     activated.map(drop).map_err(|changes| {

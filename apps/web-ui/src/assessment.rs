@@ -422,7 +422,7 @@ mod tests {
             "AMD_SEV_SNP_v1",
             &[
                 (PROGRAM_ATTESTED, Level::Good, "why"),
-                (RISK, Level::Warning, &format!("{risk} (sole-decryptor)")),
+                (RISK, Level::Warning, &format!("{risk} (custom-rules)")),
                 (RISK, Level::Warning, "the CA key is stale"),
             ],
         );

@@ -262,14 +262,10 @@ pub(crate) async fn render_next_steps(
         return Ok(FormSection::default());
     }
     let actions = tasks::agreement::amendment::actions(now, visit.service()).await?;
-    let mut warnings = match now.known_terms().replaces {
+    let warnings = match now.known_terms().replaces {
         Some(_) => Box::pin(check_actions(&actions, visit.service())).await?,
         None => Vec::new(),
     };
-    if now.kind == TextKind::Contract {
-        let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
-        warnings.extend(tasks::data::risks::rank(exposure.as_slice(), visit.service()).await);
-    }
     let votes = SignedFile::in_data(&now.data).is_none();
     let offer = match votes && now.known_terms().replaces.is_some() {
         true => Box::pin(carry_over::offer("", &actions, visit)).await?,
@@ -278,12 +274,7 @@ pub(crate) async fn render_next_steps(
     let next = NextSteps {
         offer,
         is_job: now.kind == TextKind::UserDocument && tasks::jobs::is_job(&now.data),
-        warnings: warnings
-            .iter()
-            .filter(|warning| !warning.is_implied)
-            .map(|warning| text_diff::sentence(&warning.text))
-            .unique()
-            .collect(),
+        warnings: warnings.iter().map(|warning| text_diff::sentence(&warning.text)).unique().collect(),
         policy: amendment::policy(now, &actions),
         now,
         form_token: visit.site.form_token(),

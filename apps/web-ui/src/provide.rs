@@ -290,9 +290,8 @@ async fn send(
     let store = delivery::store(&destination, &visit.site.agent).map_err(failed)?;
     let delivery = if destination.is_service() { delivery::INTENT_SUFFIX } else { "" };
     describe_signature(&format!(
-        "provide the data set {name} to {contract}, store it in {store}{delivery}{}{}",
-        host.intent_suffix(),
-        file.intent_suffix()
+        "provide the data set {name} to {contract}, store it in {store}{delivery}{}",
+        host.intent_suffix()
     ));
     host.declare(visit.service(), contract, name).await?;
     let request = Request {
@@ -304,7 +303,6 @@ async fn send(
         key: KeyChoices { trusted_host: host.choice(), ..KeyChoices::default() },
         job_outputs: None,
         is_replacing,
-        is_countersigned: file.fields.is_countersigned,
         read_at: current.read_at,
     };
     visit

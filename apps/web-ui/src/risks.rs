@@ -54,12 +54,11 @@ fn label(finding: &RiskFinding) -> &'static str {
         Concern::UnattestedProgram | Concern::UnidentifiedCleanRoom => "Unverified program",
         Concern::TransferableKey | Concern::UnprovenKey | Concern::InvalidOrigin => "Service key",
         Concern::ForgeableEvidence | Concern::UnrestrictedVerifier => "Processors",
-        Concern::SoleDecryptor => "One member alone",
+        Concern::UnlockedKey | Concern::FirstLock => "Lock",
         Concern::StaleKey => "Stale key",
         Concern::CustomConstitution | Concern::AutomaticApproval => "Rules",
         Concern::UnwitnessedRestarts => "Restarts",
         Concern::ExistingContract | Concern::NoSay => "Contract",
-        Concern::UnreviewedResults | Concern::CustomWorkload => "Copies of the service",
         _ => "Risk",
     }
 }

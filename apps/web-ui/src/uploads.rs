@@ -161,8 +161,6 @@ pub(crate) struct UploadFields {
     pub(crate) read_at: Option<Precondition>,
     /// The submitted value of the checkbox that allows trusted hosts, which is empty if the box was not ticked.
     pub(crate) host_choice: String,
-    /// Whether the owner requires this profile's countersignature for every disclosure.
-    pub(crate) is_countersigned: bool,
     /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
     pub(crate) moves_key: bool,
     /// Whether the table gets a new key, even if its current key could open the file.
@@ -190,7 +188,6 @@ impl UploadFields {
             "accept-columns" => self.accepts_warnings = true,
             "raw" => self.is_raw = true,
             "deliver" => self.delivers = true,
-            "countersign" => self.is_countersigned = true,
             "new-key" => self.rotates_key = true,
             "hidden-cells" => self.hidden = value.parse().ok(),
             "encoding" => self.encoding = Some(value).filter(|value| !value.is_empty()),
@@ -213,14 +210,6 @@ struct ReceivedFile {
 }
 
 impl PendingUpload {
-    /// Returns the words that extend the description of a signature with the choice to countersign.
-    pub(crate) fn intent_suffix(&self) -> &'static str {
-        match self.fields.is_countersigned {
-            true => ", and require this machine's countersignature for good",
-            false => "",
-        }
-    }
-
     pub(crate) fn attempt(&self) -> Attempt {
         self.attempt.lock().clone()
     }

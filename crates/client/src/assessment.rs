@@ -205,8 +205,6 @@ async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
 
 /// Reads a service's state and compares it with the expectations. The connected node must also satisfy the
 /// [policy](TrustedPrograms::node_policy) of `required`, whose programs are trusted in addition to the profile's.
-/// An invited caller states whether its activation will
-/// [require all shares](crate::custody::Acknowledge::require_all_shares).
 ///
 /// # Errors
 /// Fails if a request fails. An unexpected response is reported as a finding, not an error.
@@ -214,9 +212,8 @@ pub async fn assess(
     service: &Service,
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
-    requires_all_shares: bool,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
-    let assessing = Box::pin(assess_without_verifiers(service, expectations, required, requires_all_shares));
+    let assessing = Box::pin(assess_without_verifiers(service, expectations, required));
     let (assessed, verifiers) = tokio::join!(assessing, trusted_verifiers(service));
     let (mut assessment, protection, report) = assessed?;
     assessment.findings.extend(verifiers?);
@@ -234,7 +231,7 @@ pub async fn assess_protection(service: &Service) -> Result<ServiceProtection> {
 /// # Errors
 /// See [`assess`].
 pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
-    Ok(assess_without_verifiers(service, expectations, &TrustedPrograms::default(), false).await?.0)
+    Ok(assess_without_verifiers(service, expectations, &TrustedPrograms::default()).await?.0)
 }
 
 /// In a strict service, a member that can decrypt the ledger alone can be removed only with its own vote.
@@ -250,14 +247,13 @@ async fn assess_without_verifiers(
     service: &Service,
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
-    requires_all_shares: bool,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
     let trusted = service.trusted_programs()?.union(required);
     let strangers = service.connection().without_identity()?;
     let (state, cluster, report, exposed, recoveries, audiences, anonymous_access) = tokio::join!(
         Box::pin(AssessedState::read(service)),
         protection::ClusterFacts::read(service),
-        Box::pin(service.custody_report(&trusted, requires_all_shares)),
+        Box::pin(service.custody_report(&trusted)),
         service.exposed_records(),
         service.recoveries(),
         service.token_audiences(),

@@ -1,10 +1,12 @@
 //! Countersigns the disclosures under a contract, so that the owner's limits and withdrawals hold in every copy of the
 //! service (D153).
 //!
-//! A deposit with [`Service::countersigning`] names this profile's countersigning key. From then on, the service discloses
-//! nothing under that contract or its replacements until [`Service::countersign`] has signed for it.
+//! On an attested service, a party's deposit names this profile's countersigning key, and is locked (D243). From then on,
+//! the service discloses nothing under that contract or its replacements until [`Service::countersign`] has signed for it.
 
+mod approval;
 mod last_link;
+mod offer;
 mod standing;
 mod state;
 
@@ -19,16 +21,20 @@ use futures_util::future::try_join_all;
 use kv::TxId;
 use protocol::{
     codes,
-    countersigning::{ChainQuery, Checkpoint, KeyStatus, LastLink, MESSAGE_TYPE, Nomination, Position},
+    countersigning::{ChainQuery, KeyStatus, LastLink, MESSAGE_TYPE, Nomination, Position},
+    custody::CustodyHead,
+    locks::{DepositLock, KeyedCheckpoint},
 };
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
     AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch,
-    custody::Condition,
+    custody::{Exposure, Locking},
     pin::{Fork, Pin},
 };
+use approval::Approvals;
+pub use offer::SuccessorOffer;
 pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
 pub(crate) use standing::{Signer, Standing};
 use state::Divergence;
@@ -62,6 +68,15 @@ pub struct Round {
     diverged: Vec<Divergence>,
 }
 
+impl Round {
+    /// Describes each contract for which the profile has refused to sign.
+    #[must_use]
+    pub fn refusals(&self) -> Vec<String> {
+        let refused = self.verdicts.iter().filter(|(_, verdict)| *verdict != Verdict::Signed);
+        refused.map(|(contract, verdict)| format!("{contract:?} is {verdict}")).collect()
+    }
+}
+
 /// The response to a countersigner's deposit or withdrawal.
 #[derive(Deserialize)]
 struct RecordedLink {
@@ -71,6 +86,8 @@ struct RecordedLink {
 #[derive(Deserialize)]
 struct Chains {
     value: Vec<ChainStatus>,
+    /// Absent if the node is too old for locks.
+    custody: Option<CustodyHead>,
     seen: Option<SeenTransaction>,
     /// The caller's, by each lineage's first contract. Absent while a node is too old for them.
     #[serde(rename = "lastLinks")]
@@ -89,18 +106,33 @@ impl Chains {
     }
 }
 
+/// A lineage for which the profile signs nothing until its owner acts, as a copy has reported it at `seqno`.
+struct Stop {
+    verdict: Verdict,
+    file: StateFile,
+    chain: ChainStatus,
+    seqno: u64,
+}
+
 /// A signed nomination, and the lineage that it is for.
 pub(crate) struct PreparedNomination {
     pub(crate) request: String,
     file: StateFile,
-    /// The lineage's first contract, if the profile did not countersign it before.
-    new: Option<String>,
+    /// The lineage's first contract.
+    first: String,
+    /// Whether the profile did not countersign the lineage before.
+    is_new: bool,
 }
 
 impl PreparedNomination {
     /// Forgets a first nomination that the service has refused, unless the profile has countersigned meanwhile.
     pub(crate) fn withdraw(&self) -> Result<()> {
-        self.new.as_ref().map_or(Ok(()), |first| self.file.forget_unused(first))
+        if self.is_new { self.file.forget_unused(&self.first) } else { Ok(()) }
+    }
+
+    /// See [`StateFile::lock`].
+    pub(crate) fn lock(&self, secret: (&str, &str), value: &str, custody: CustodyHead) -> Result<DepositLock> {
+        self.file.lock(&self.first, secret, value, custody)
     }
 }
 
@@ -120,6 +152,24 @@ impl Profiles {
     /// See [`Self::countersigned_contracts`].
     pub fn enforces_withdrawal(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<bool> {
         Ok(self.countersigning_file(name)?.read()?.enforces(withdrawal))
+    }
+
+    /// Returns whether a profile has locked data, or is about to take some over, so that clean rooms depend on it.
+    ///
+    /// # Errors
+    /// See [`Self::countersigned_contracts`].
+    pub fn holds_locks(&self, name: &str) -> Result<bool> {
+        let file = self.countersigning_file(name)?;
+        let keyrings = file.keyrings()?;
+        Ok(!keyrings.is_empty() && file.read()?.contracts().any(|contract| keyrings.contains_key(contract)))
+    }
+
+    /// Destroys the lock keys of a secret that `withdrawal` deletes. No copy of the service can release it afterwards.
+    ///
+    /// # Errors
+    /// See [`Self::countersigned_contracts`].
+    pub fn destroy_locks(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<()> {
+        self.countersigning_file(name)?.destroy_locks(withdrawal)
     }
 
     pub(crate) fn countersigning_file(&self, name: &str) -> Result<StateFile> {
@@ -156,13 +206,12 @@ impl Service {
         Ok(self.countersigning_state()?.contracts().next().is_some())
     }
 
-    /// Returns whether this profile countersigns a contract, or is about to with the current deposit.
+    /// Returns whether this profile countersigns a contract.
     ///
     /// # Errors
     /// [`ClientError::File`] or [`ClientError::Content`].
     pub fn countersigns(&self, contract: &str) -> Result<bool> {
-        let state = self.countersigning_state()?;
-        Ok(self.safeguards().countersigns || state.first_contract(contract).is_some())
+        Ok(self.countersigning_state()?.first_contract(contract).is_some())
     }
 
     /// Countersigns whatever waits for this profile, and sends no request if it countersigns no contract. With `after`,
@@ -180,7 +229,10 @@ impl Service {
         let (before, chains) = self.poll(&file, after).await?;
         let mut round = Round { read_at: chains.read_at, ..Round::default() };
         let mut sent = Ok(());
-        for (chain, verdict, checkpoint) in file.sign(&before, &chains.value, member, crate::now())? {
+        let is_waiting =
+            |first: &str| chains.value.iter().any(|chain| chain.contract_id == first && chain.waits_for(member));
+        let approvals = Box::pin(self.approvals(&file, &chains, is_waiting)).await?;
+        for (chain, verdict, checkpoint) in file.sign(&before, &chains.value, (member, &approvals), crate::now())? {
             if let Some(checkpoint) = checkpoint {
                 sent = sent.and(self.send_checkpoint(&chain.contract_id, &checkpoint).await);
             }
@@ -221,8 +273,7 @@ impl Service {
             // An idle countersigner decides nothing, so it need not check its previous receipts.
             let member = self.calling_member().unwrap_or_default();
             let is_needed = |chain: &&ChainStatus| {
-                before.lineage(&chain.contract_id).is_some()
-                    && (query.keys.is_some() || chain.unsigned_links(member).next().is_some())
+                before.lineage(&chain.contract_id).is_some() && (query.keys.is_some() || chain.waits_for(member))
             };
             let needed: Vec<_> = chains.value.iter().filter(is_needed).collect();
             if needed.is_empty() || Box::pin(self.share_history(&needed, &pins)).await? {
@@ -260,35 +311,55 @@ impl Service {
         Ok(chains)
     }
 
-    /// Returns whether this profile countersigns a contract, but appears to have been [restored](Verdict::Restored).
-    pub async fn is_restored(&self, contract: &str) -> Result<bool> {
-        Ok(Box::pin(self.restored_chain(contract)).await?.is_some())
+    /// Returns [`Verdict::Restored`] or [`Verdict::Unapproved`] if this profile signs nothing under a contract until its
+    /// owner [resumes](Self::resume_countersigning).
+    pub async fn countersigning_stop(&self, contract: &str) -> Result<Option<Verdict>> {
+        Ok(Box::pin(self.stopped_chain(contract)).await?.map(|stop| stop.verdict))
     }
 
-    /// Gives consent to a contract, and lets a restored profile sign for the copy that has recorded it. The keys that have
-    /// been deposited until then lose their limits. Call this only for an owner who has read [`Verdict::Restored`].
+    /// Gives consent to a contract, and lifts the stop that the owner has read as `shown`. A restored profile then signs for
+    /// the copy that has recorded the consent, and the keys that have been deposited until then lose their limits. A change
+    /// of the service must pass the [gate](Self::check_deposit) first.
     ///
     /// # Errors
-    /// See [`Self::set_consent`] and [`Self::countersign`].
-    pub async fn resume_countersigning(&self, contract: &str) -> Result<()> {
+    /// See [`Self::set_consent`], [`Self::check_deposit`] and [`Self::countersign`].
+    pub async fn resume_countersigning(&self, contract: &str, shown: Verdict) -> Result<()> {
+        let mut checked = None;
+        if shown == Verdict::Unapproved {
+            let clearance = self.check_deposit(contract).await?;
+            clearance.broken.iter().try_for_each(|broken| self.note_exposure(contract, *broken))?;
+            checked = clearance.head();
+        }
         Box::pin(self.set_consent(contract, Switch::Enabled)).await?;
         Box::pin(self.keep_pin()).await?;
-        let restored = Box::pin(self.restored_chain(contract)).await?;
-        restored.map_or(Ok(()), |(file, chain, seqno)| file.resume(&chain, seqno))
+        let stop = Box::pin(self.stopped_chain(contract)).await?.filter(|stop| stop.verdict == shown);
+        match (stop, checked) {
+            (Some(Stop { file, chain, .. }), Some(head)) => file.note_custody(&chain.contract_id, head, true),
+            (Some(Stop { file, chain, seqno, .. }), None) => file.resume(&chain, seqno),
+            (None, _) => Ok(()),
+        }
     }
 
-    async fn restored_chain(&self, contract: &str) -> Result<Option<(StateFile, ChainStatus, u64)>> {
+    async fn stopped_chain(&self, contract: &str) -> Result<Option<Stop>> {
         let (file, member) = match self.countersigning_file().zip(self.calling_member()) {
-            Some((file, member)) if file.read()?.has_restored() => (file, member),
+            Some((file, member)) if file.read()?.has_restored() || !file.keyrings()?.is_empty() => (file, member),
             _ => return Ok(None),
         };
         let (state, chains) = self.poll(&file, None).await?;
-        let seqno = chains.seqno();
-        let is_restored = |chain: &ChainStatus| {
-            let own = state.lineage(&chain.contract_id).filter(|own| own.awaits_consent());
-            own.is_some_and(|own| own.entry_in(chain, member).is_some()) && chain.contracts().any(|id| id == contract)
+        let chain = chains.value.iter().find(|chain| chain.contracts().any(|id| id == contract));
+        let own = chain
+            .and_then(|chain| state.lineage(&chain.contract_id).filter(|own| own.entry_in(chain, member).is_some()));
+        let Some((chain, own)) = chain.zip(own) else {
+            return Ok(None);
         };
-        Ok(chains.value.into_iter().find(is_restored).map(|chain| (file, chain, seqno)))
+        let verdict = if own.awaits_consent() {
+            Verdict::Restored
+        } else if self.is_unapproved(&file, &chains, &chain.contract_id).await? {
+            Verdict::Unapproved
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Stop { verdict, file, chain: chain.clone(), seqno: chains.seqno() }))
     }
 
     /// Records that the owner is being shown the [diverged](Verdict::Diverged) copies in `round`. If it `accepts`, and they
@@ -306,7 +377,7 @@ impl Service {
     /// and the profile has sent no key without countersigning. It holds in every copy if the [`Self::guarantee`] holds too.
     pub fn holds_everywhere(&self, withdrawal: &AccessWithdrawal) -> bool {
         let exposures = self.exposures(std::iter::once(&withdrawal.contract));
-        exposures.is_ok_and(|broken| !broken.contains(&Condition::Countersigning))
+        exposures.is_ok_and(|broken| !broken.contains(&Exposure::Countersigning))
             && (self.enforces(withdrawal) || self.countersigned_withdrawals().contains(withdrawal))
     }
 
@@ -354,7 +425,7 @@ impl Service {
         }
     }
 
-    async fn send_checkpoint(&self, contract: &str, checkpoint: &Checkpoint) -> Result<()> {
+    async fn send_checkpoint(&self, contract: &str, checkpoint: &KeyedCheckpoint) -> Result<()> {
         // A ledger that contains the pin then contains every signed link.
         if !self.pins()?.is_empty() {
             Box::pin(self.pin_all_seen()).await?;
@@ -375,9 +446,12 @@ impl Service {
 
     /// Returns the nomination that a secret for `contract` must carry, if any. The profile records it first, so that it
     /// countersigns even if the deposit's response is lost.
-    pub(crate) async fn prepare_nomination(&self, contract: &str, is_term: bool) -> Result<Option<PreparedNomination>> {
-        let is_chosen = self.safeguards().countersigns;
-        let is_required = is_chosen || is_term;
+    pub(crate) async fn prepare_nomination(
+        &self,
+        contract: &str,
+        locking: Locking,
+    ) -> Result<Option<PreparedNomination>> {
+        let is_required = locking == Locking::Required;
         // A profile that has handed over still nominates its key, which the service then refuses.
         let state = self.countersigning_state()?;
         if !is_required && state.is_unused() {
@@ -390,6 +464,9 @@ impl Service {
         let lineage = match known {
             Some(first) => vec![first],
             None => match self.lineage(contract).await {
+                Err(ClientError::Refused { status: 404, .. }) if matches!(locking, Locking::Waived(_)) => {
+                    return Ok(None);
+                }
                 // The host could be hiding that the contract replaces one which this profile countersigns.
                 Err(ClientError::Refused { status: 404, code, .. }) if !is_required => {
                     return Err(ClientError::Refused {
@@ -409,17 +486,12 @@ impl Service {
         if !is_required && !is_known {
             return Ok(None);
         }
-        if !is_chosen && !is_known {
-            tracing::warn!(
-                "the terms of {contract} make this profile a countersigner, so keep its agent or web UI running"
-            );
-        }
         let (_, key) = file.add_lineage(first, &lineage, Role::Countersigner)?;
         let nomination = Nomination { contract_id: first.to_owned(), public_key: key.to_pem() };
         let payload = json!(nomination).to_string();
         let signed = identity.sign_request(MESSAGE_TYPE, None, payload.as_bytes()).await;
         let mut prepared =
-            PreparedNomination { request: String::new(), new: (!is_known).then(|| first.to_owned()), file };
+            PreparedNomination { request: String::new(), first: first.to_owned(), is_new: !is_known, file };
         prepared.request = STANDARD.encode(signed.inspect_err(|_| drop(prepared.withdraw()))?);
         Ok(Some(prepared))
     }
@@ -471,8 +543,8 @@ impl Service {
             code: codes::AWAITING_OWNER.into(),
             message: format!(
                 "The service has recorded your {withdrawal}, but the profile that countersigns for you has not seen it, \
-                 so a copy of the service could ignore it. Repeat this on that machine, or stop its agent and web UI. If \
-                 that profile is lost, leave the contract with your spare key."
+                 so a copy of the service could ignore it. Repeat this on that machine. If that profile is lost, \
+                 name a successor with your spare key."
             ),
         })
     }

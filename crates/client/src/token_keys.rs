@@ -62,7 +62,7 @@ impl Service {
     /// Checks that the owner accepts that its services fetch token signing keys from `source`, which it does not control.
     ///
     /// # Errors
-    /// [`ClientError::Blocked`] unless this handle [accepts](Self::accepting) `sole-decryptor`.
+    /// [`ClientError::Blocked`] unless this handle [accepts](Self::accepting) `unlocked-key`.
     pub fn check_token_key_source(&self, source: &str) -> Result<()> {
         let hint = Hint::HostTokenKeys;
         let text = format!(
@@ -70,7 +70,7 @@ impl Service {
              with an old disk of the service, can sign in to your services as a clean room. Vault can store the keys \
              instead, and {hint}"
         );
-        let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, [format!("token-keys:{source}")]);
+        let finding = RiskFinding::caused_by(Concern::UnlockedKey, text, [format!("token-keys:{source}")]);
         self.require_acceptance(vec![finding.stating([hint])])
     }
 

@@ -261,7 +261,8 @@ impl Service {
     fn keep_withdrawal(&self, withdrawal: &AccessWithdrawal) -> Result<PendingWithdrawal> {
         let entry = PendingWithdrawal::new(withdrawal, self.calling_member())?;
         self.countersigned_withdrawals().retain(|earlier| earlier != withdrawal);
-        let enforced = self.countersigning_file().map(|file| file.withdraw(withdrawal));
+        let enforced =
+            self.countersigning_file().map(|file| file.withdraw(withdrawal).and(file.destroy_locks(withdrawal)));
         let kept = self.withdrawal_file().map(|file| file.add(&entry));
         if let Some(why) = enforced.into_iter().chain(kept).find_map(Result::err) {
             tracing::warn!(%why, "the withdrawal could not be kept in the profile");
@@ -331,6 +332,9 @@ impl Service {
         entry: &'a mut PendingWithdrawal,
     ) -> Boxed<'a, Answer> {
         Box::pin(async move {
+            if let Some(Err(why)) = self.countersigning_file().map(|file| file.destroy_locks(&entry.withdrawal)) {
+                tracing::warn!(%why, "the lock key could not be destroyed");
+            }
             let signs = !self.connection().may_need_user_interaction();
             for _ in 0..MAX_REPLACEMENTS {
                 let answer = self.post_withdrawal(&entry.withdrawal, signs).await?;

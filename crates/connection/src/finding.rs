@@ -26,8 +26,6 @@ pub enum Concern {
     InvalidOrigin,
     /// The service does not enforce the custody rules, because it has not reached their format level.
     OldService,
-    /// The member requires every recovery share, but the service would not record that choice.
-    CannotRequireAllShares,
     /// A check could not be completed.
     Unchecked,
     /// A node has no TEE.
@@ -40,9 +38,7 @@ pub enum Concern {
     UnprovenKey,
     /// A key may have reached machines whose evidence can be forged.
     ForgeableEvidence,
-    /// One other member can decrypt a deposit.
-    SoleDecryptor,
-    /// A group that is no longer a quorum could read a key that the service still uses.
+    /// A group that is no longer a quorum could read a key that the service still uses. This is only a warning.
     StaleKey,
     /// A constitution that cgs never released, or a downgraded constitution, is or was in force.
     CustomConstitution,
@@ -56,16 +52,14 @@ pub enum Concern {
     UnrestrictedVerifier,
     /// A policy admits a program that the profile cannot identify. A service without a TEE implies this.
     UnidentifiedCleanRoom,
+    /// No lock protects the deposit, or the tokens for the owner's services, from a quorum or a copy.
+    UnlockedKey,
+    /// The deposit makes clean rooms depend on this profile. This is only a warning.
+    FirstLock,
     /// The owner has no vote on the contract. This is only a warning.
     NoSay,
-    /// The member has not confirmed its recovery key. This is only a warning, but can cause [`Self::SoleDecryptor`].
+    /// The member has not confirmed its recovery key. This is only a warning.
     UnconfirmedRecoveryKey,
-    /// A proposal creates a recovery quorum that excludes the voter. This is only a warning.
-    QuorumWithoutOwner,
-    /// Others can read results without the owner's approval, and thus from a copy of the service. This is only a warning.
-    UnreviewedResults,
-    /// The owner approves results before others read them, but a custom workload can bypass review. This is only a note.
-    CustomWorkload,
 }
 
 impl Concern {
@@ -76,8 +70,8 @@ impl Concern {
             Self::UnattestedProgram => Some(Risk::UnattestedProgram),
             Self::TransferableKey | Self::UnprovenKey => Some(Risk::UnprovenCustody),
             Self::ForgeableEvidence => Some(Risk::ForgeableEvidence),
-            Self::SoleDecryptor | Self::StaleKey => Some(Risk::SoleDecryptor),
             Self::CustomConstitution | Self::AutomaticApproval | Self::UnwitnessedRestarts => Some(Risk::CustomRules),
+            Self::UnlockedKey => Some(Risk::UnlockedKey),
             Self::ExistingContract => Some(Risk::ExistingContract),
             Self::UnrestrictedVerifier => Some(Risk::UnrestrictedVerifier),
             Self::UnidentifiedCleanRoom => Some(Risk::UnidentifiedCleanRoom),
@@ -87,12 +81,10 @@ impl Concern {
             | Self::NotVerified
             | Self::InvalidOrigin
             | Self::OldService
-            | Self::CannotRequireAllShares
             | Self::Unchecked
+            | Self::StaleKey
+            | Self::FirstLock
             | Self::NoSay
-            | Self::QuorumWithoutOwner
-            | Self::UnreviewedResults
-            | Self::CustomWorkload
             | Self::UnconfirmedRecoveryKey => None,
         }
     }
@@ -103,14 +95,7 @@ impl Concern {
     }
 
     pub fn is_advice(self) -> bool {
-        matches!(
-            self,
-            Self::NoSay
-                | Self::UnconfirmedRecoveryKey
-                | Self::QuorumWithoutOwner
-                | Self::UnreviewedResults
-                | Self::CustomWorkload
-        )
+        matches!(self, Self::StaleKey | Self::FirstLock | Self::NoSay | Self::UnconfirmedRecoveryKey)
     }
 
     /// Returns whether the finding ends with the policy that causes it, although a key may have been released under it.
@@ -144,7 +129,7 @@ pub struct RiskFinding {
     pub risk: Option<Risk>,
     /// What was found and how to fix it, without a final full stop.
     pub text: String,
-    /// Stable identifiers of the facts behind the finding, such as one for each member that can decrypt alone.
+    /// Stable identifiers of the facts behind the finding, such as one for each custom constitution.
     pub causes: Vec<String>,
     /// Whether the owner has accepted all the causes.
     #[serde(rename = "accepted")]

@@ -41,8 +41,6 @@ pub enum Hint {
     Verify,
     #[display("Resolve the mismatch and verify the service again")]
     VerifyAgain,
-    #[display("A verification of the service says what to do")]
-    VerifyForAdvice,
     #[display("Verify the service, and then activate your membership")]
     VerifyAndActivate,
     #[display("Log in with the node image's manifest, or with the expected value")]
@@ -75,12 +73,8 @@ pub enum Hint {
     ConfirmRecoveryKey,
     #[display("Verify the service, and then acknowledge its state with the private key available")]
     VerifyAndConfirmKey,
-    #[display("Members confirm their keys when they acknowledge the service's state")]
-    MembersConfirmKeys,
     #[display("To require a majority of the shares, propose a recovery threshold of {count}")]
     RequireShares { count: usize },
-    #[display("Propose a higher recovery threshold")]
-    RaiseThreshold,
     #[display("To test a share, run a recovery drill")]
     TestShare,
 
@@ -115,18 +109,18 @@ pub enum Hint {
          old encrypted file"
     )]
     ReplaceDeposit,
-    #[display("To stop releases and keep your share, withdraw your consent instead")]
-    WithdrawInstead,
     #[display("Reject it when you review it")]
     RejectResult { contract: String, id: String },
 
     // Countersigning.
-    #[display("To protect newer data, provide it with countersigning")]
+    #[display("To protect newer data, provide it again")]
     Countersign { contract: String },
-    #[display("Check the status there. If it is lost, leave the contract with your spare key")]
-    UseOtherProfile { contract: String },
+    #[display("Check the status there. If it is lost, name a successor with your spare key")]
+    UseOtherProfile,
     #[display("Repeat your withdrawals since the backup, and then give your consent again")]
     ResumeAfterRestore { contract: String },
+    #[display("If you agreed to that, give your consent again")]
+    ApproveChange { contract: String },
     #[display("give your consent again")]
     GiveConsent,
     #[display("Review what is missing at the command line")]

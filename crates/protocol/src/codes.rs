@@ -174,6 +174,7 @@ pub const RESULT_TERMS_MISSING: &str = "ResultTermsMissing";
 pub const RESUME_MISMATCH: &str = "ResumeMismatch";
 pub const REVIEWER_CHANGED: &str = "ReviewerChanged";
 pub const REVIEWER_MISSING: &str = "ReviewerMissing";
+pub const RULES_CHANGED: &str = "RulesChanged";
 pub const RUN_LIMIT_REACHED: &str = "RunLimitReached";
 pub const RUN_NOT_FOUND: &str = "RunNotFound";
 pub const SECRET_EXISTS: &str = "SecretExists";

@@ -77,6 +77,9 @@ pub struct Deposit {
     /// Whether the secret is released only under a policy that its owner approved.
     #[serde(default)]
     pub tied: bool,
+    /// Whether the ledger has these values only under a lock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub locked: bool,
     /// Why a tied secret is not released under the policy in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withheld: Option<Reason>,

@@ -7,7 +7,7 @@
 use crypto::{PublicKey, SigningKey, sha256_parts};
 use serde::{Deserialize, Serialize};
 
-use crate::consent::ConsentItem;
+use crate::{consent::ConsentItem, locks::LockStatus};
 
 pub const LEVEL: u64 = 7;
 /// The format level from which a countersigner can move or leave, and the custody chain records each new one.
@@ -24,6 +24,9 @@ pub const CHAIN_LENGTHS: &str = "public:cgs.disclosure_counts";
 /// With the ID of a lineage's first contract, the table that maps a decimal count to its [`Link`]. The links before the
 /// oldest checkpoint are removed.
 pub const CHAIN: &str = "public:cgs.disclosures-";
+
+/// Maximum size of a successor's key and state, in bytes.
+pub const MAX_SUCCESSOR_BYTES: usize = 256 << 10;
 
 /// The type of the signed message in which a member names its countersigning key.
 pub const MESSAGE_TYPE: &str = "countersigner";
@@ -95,7 +98,8 @@ pub struct LastLink {
     /// Absent if the member leaves.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub successor: Option<Successor>,
-    /// The hex-encoded signature, r ‖ s, of the countersigning key. The spare key can sign a departure.
+    /// The hex-encoded signature, r ‖ s, of the countersigning key. The spare key can sign a departure, and from format
+    /// level 9 a successor without a state.
     pub signature: String,
 }
 
@@ -106,7 +110,7 @@ pub struct LastLink {
 pub struct Successor {
     /// The last position that the old key may have signed.
     pub position: Position,
-    /// The old profile's state and withdrawals, encrypted to the new key with HPKE, in hex.
+    /// The old profile's state and withdrawals, encrypted with HPKE, in hex. Empty if that profile is lost.
     pub state: String,
     /// A PEM-encoded ECDSA key.
     pub public_key: String,
@@ -151,6 +155,9 @@ pub struct KeyStatus {
     /// Whether the values have only ever been stored under this lineage, by its countersigning profile.
     #[serde(rename = "countersigned")]
     pub is_countersigned: bool,
+    /// Whether the values have only ever been stored under a lock.
+    #[serde(default, rename = "locked")]
+    pub is_locked: bool,
     /// Whether the values have always been tied to a policy, and withheld from trusted hosts.
     #[serde(rename = "tied")]
     pub is_tied: bool,
@@ -174,6 +181,9 @@ pub struct ChainStatus {
     pub links: Vec<Link>,
     /// Whether this state still grants one of the query's `withdrawals` under the lineage.
     pub lacks_withdrawal: bool,
+    /// Present if the caller has locked a deposit under the lineage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locks: Option<LockStatus>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,6 +225,14 @@ impl Checkpoint {
     }
 }
 
+impl Successor {
+    /// Returns whether the successor inherits nothing, so that its member's secrets are removed.
+    #[must_use]
+    pub fn replaces_lost_profile(&self) -> bool {
+        self.state.is_empty()
+    }
+}
+
 impl LastLink {
     /// Returns the signed text. `service` is the service key's digest, and `contract` the lineage's first contract.
     #[must_use]
@@ -251,6 +269,11 @@ impl ChainStatus {
     pub fn awaited(&self) -> impl Iterator<Item = &String> {
         let late = self.countersigners.iter().filter(|signer| signer.count < self.count);
         late.map(|signer| &signer.member_id)
+    }
+
+    /// Returns whether a link or a locked result waits for the caller, who is `member`.
+    pub fn waits_for(&self, member: &str) -> bool {
+        self.unsigned_links(member).next().is_some() || self.locks.as_ref().is_some_and(|own| !own.results.is_empty())
     }
 
     /// Returns the links that the caller, who is `member`, has not signed.

@@ -18,8 +18,8 @@ pub use epoch::{Epoch, Holder, recovery_key_digest};
 pub use origin::{AttestedBaseline, AttestedOrigin, Binding, Origin, Program, SnpEvidence, meets_tcb};
 use serde::{Deserialize, Serialize};
 pub use stored::{
-    CustodyTip, append, append_origin, baseline_of, departure, entry, has_level, is_current_but_for_terms, is_strict,
-    origin_of, page, record_countersigner, tip,
+    CustodyTip, append, append_origin, baseline_of, departure, entry, has_level, has_same_constitution_since,
+    is_current_but_for_terms, is_strict, origin_of, page, record_countersigner, tip,
 };
 
 /// The format level from which nodes keep the custody chain and enforce the rules that depend on it.

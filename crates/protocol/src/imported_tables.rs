@@ -23,6 +23,11 @@ pub const COMPLETE_LINE: &str = "# cgs-complete: ";
 /// From format level 9, the node stores both apart.
 pub const EXCLUSIONS_LINE: &str = "# cgs-exclusions: ";
 
+/// Splits a data grant from the exclusions that end it.
+pub fn split_exclusions(value: &str) -> Option<(&str, &str)> {
+    value.split_once(&format!("\n{EXCLUSIONS_LINE}")).filter(|(grant, _)| crate::owner_access::is_grant(grant))
+}
+
 /// What an owner has left out of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

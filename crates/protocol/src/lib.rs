@@ -23,6 +23,7 @@ mod fields;
 pub mod handover;
 pub mod imported_tables;
 pub mod jobs;
+pub mod locks;
 mod members;
 pub mod nodes;
 pub mod owner_access;

@@ -7,6 +7,15 @@
 use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{JsonFields as _, locks::KEY_DIGEST_LINE};
+
+/// Prefix of a data key in a grant.
+const AGE_KEY_LINE: &str = "AGE-SECRET-KEY-1";
+
+/// Maximum length of an output folder's address, in bytes.
+const MAX_LOCATION_BYTES: usize = 1024;
 
 /// Prefix of the grant line that describes the owner's key service. The line takes the place of the data keys.
 pub const KEY_LINE: &str = "cgs-key: ";
@@ -121,6 +130,47 @@ pub fn describe_access(access: &str) -> String {
 /// Returns the rest of the first line of `grant` that starts with `prefix`.
 pub fn grant_line<'a>(grant: &'a str, prefix: &str) -> Option<&'a str> {
     grant.lines().find_map(|line| line.strip_prefix(prefix))
+}
+
+/// Returns the fields of a grant's line for one of its owner's services.
+pub fn service_line(grant: &str, prefix: &str) -> Option<Map<String, Value>> {
+    serde_json::from_str(grant_line(grant, prefix)?).ok()
+}
+
+/// Returns whether a secret or its outline has a data key.
+pub fn has_data_key(value: &str) -> bool {
+    grant_line(value, AGE_KEY_LINE).or(grant_line(value, KEY_DIGEST_LINE)).is_some()
+}
+
+/// Returns whether an owner's secret or its outline has a data key, or names the key service that holds one.
+pub fn is_grant(value: &str) -> bool {
+    has_data_key(value) || service_line(value, KEY_LINE).is_some_and(|fields| fields.text("audience").is_some())
+}
+
+/// Returns the data keys in a secret.
+pub fn data_keys(value: &str) -> impl Iterator<Item = &str> {
+    value.lines().map(str::trim).filter(|line| line.starts_with(AGE_KEY_LINE))
+}
+
+/// Returns the address of the folder in which the grant allows jobs to store their outputs. The parties can read the
+/// address, so it is ignored if it could contain a credential.
+pub fn output_location(grant: &str) -> Option<String> {
+    let stored = service_line(grant, STORE_LINE)?;
+    let location = stored.text(OUTPUTS_FIELD)?;
+    let host = location.strip_prefix("https://")?.split('/').next()?;
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
+    let is_plain = location.len() <= MAX_LOCATION_BYTES && location.bytes().all(is_allowed) && !host.contains('@');
+    is_plain.then(|| location.to_owned())
+}
+
+/// Returns Azure CGS's message for a secret that is too long.
+pub fn excess_length(value: &str) -> Option<String> {
+    let units = value.encode_utf16().count();
+    (units > MAX_SECRET_UTF16_UNITS).then(|| {
+        format!(
+            "Length of the value should not exceed {MAX_SECRET_UTF16_UNITS} characters. Input is {units} characters."
+        )
+    })
 }
 
 /// Returns whether only the service can choose this subject. Case is ignored, because some relying parties ignore it.

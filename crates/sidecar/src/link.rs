@@ -3,6 +3,7 @@
 //! The connection maintains the pinned receipt, blocks a service that has been rolled back or copied, and tracks the members who
 //! can vouch for a recovered service.
 
+mod attachment;
 mod custody;
 mod fork_block;
 mod identity;
@@ -25,10 +26,15 @@ use crypto::Certificate;
 use futures_util::future::BoxFuture;
 use http::Method;
 use parking_lot::Mutex;
-use protocol::{codes::NONCE_UNKNOWN, consent::code::CUSTODY_CHANGED, custody::CustodyHead};
+use protocol::{
+    codes::NONCE_UNKNOWN,
+    consent::code::CUSTODY_CHANGED,
+    custody::{CustodyHead, CustodyPage},
+};
 use tokio::sync::Notify;
 
 use crate::{Credentials, Discovery, Result, Secret, SidecarError};
+use attachment::Attachment;
 use custody::{Continuity, KnownChain};
 use fork_block::ForkBlock;
 use identity::KnownIdentity;
@@ -86,6 +92,7 @@ impl Link {
             is_attested: true,
             state,
             chain: KnownChain::default(),
+            attachment: Attachment::default(),
             restarted: Notify::new(),
         });
         Ok(Self { live })
@@ -256,14 +263,21 @@ impl Link {
                 tracing::debug!(path, "retrying the request");
             }
             let sending: BoxFuture<'_, _> = Box::pin(async move {
+                let PinnedSource { attachment, is_attested, .. } = self.source();
+                attachment.check(service.service())?;
                 let connection = service.expecting(known);
                 let is_repeatable = method != Method::GET;
-                match token {
+                let answer = match token {
                     Some(token) if is_repeatable => connection.send_repeatable_as(token, method, path, body).await,
                     Some(token) => connection.send_as(token, method, path, body).await,
                     None if is_repeatable => connection.send_repeatable(method, path, body).await,
                     None => connection.send(method, path, body).await,
+                }?;
+                // A trusted host's operator can read the data anyway.
+                if *is_attested {
+                    attachment.note_answer(service.service(), &answer);
                 }
+                Ok(answer)
             });
             async move {
                 let answer = sending.await;
@@ -292,7 +306,9 @@ impl Link {
         let page = |from: u64| async move {
             let service = self.live.service().await?;
             let answer = service.get(&format!("/node/custody?from={from}")).await?;
-            Ok(answer.json("the custody chain")?)
+            let page: CustodyPage = answer.json("the custody chain")?;
+            self.source().attachment.note_constitutions(&page.constitutions);
+            Ok(page)
         };
         let source = self.source();
         let checking: BoxFuture<'_, _> = Box::pin(source.chain.check(known, reported, page));
@@ -328,6 +344,7 @@ struct PinnedSource {
     is_attested: bool,
     state: Mutex<SourceState>,
     chain: KnownChain,
+    attachment: Attachment,
     restarted: Notify,
 }
 

@@ -46,7 +46,7 @@ pub(crate) use input::AttestedRequest;
 pub use release::{AttestedOutput, AttestedResult, PendingRelease, ReleaseRecord};
 pub(crate) use release::{
     ReleasedItem, charge_digest, policy_difference, record_attestation, record_charge, release, release_public,
-    release_result, release_with_transaction, report_consent,
+    release_result, release_secret, report_consent,
 };
 pub(crate) use request::{AdmittedRequest, KeyBinding, SessionProof, authorise_or_verify, is_clean_room};
 pub use statements::{CheckedStatement, UnverifiedStatement};
@@ -68,6 +68,8 @@ pub struct AttestedContext {
     uptime: Option<Uptime>,
     time_as_primary: Duration,
     seed: Zeroizing<[u8; 32]>,
+    /// A secret that no recovery quorum can obtain, unlike the ledger secret.
+    service_secret: Zeroizing<[u8; 32]>,
     session_key: Option<Zeroizing<[u8; 32]>>,
     evidence: Option<Result<VerifiedEvidence>>,
     /// The signed statements verified for this request. They are held here as well as in the shared cache, because
@@ -126,6 +128,7 @@ impl AttestedContext {
             uptime: None,
             time_as_primary: Duration::MAX,
             seed: Zeroizing::new(seed),
+            service_secret: Zeroizing::new(seed),
             session_key: None,
             evidence: None,
             statements: Vec::new(),
@@ -139,6 +142,17 @@ impl AttestedContext {
     #[must_use]
     pub fn with_uptime(self, uptime: Uptime) -> Self {
         Self { uptime: Some(uptime), ..self }
+    }
+
+    /// Sets a secret that is derived from the service's private key.
+    #[must_use]
+    pub fn with_service_secret(self, service_secret: Zeroizing<[u8; 32]>) -> Self {
+        Self { service_secret, ..self }
+    }
+
+    /// Returns a digest of `text` against which no reader of the ledger can test a guess.
+    pub(crate) fn fingerprint(&self, text: &str) -> String {
+        hex::encode(hmac_sha256(&hmac_sha256(&*self.service_secret, b"cgs fingerprint"), text.as_bytes()))
     }
 
     /// Sets how long this node has been serving clean rooms since the last election or restart.
@@ -171,9 +185,9 @@ impl AttestedContext {
     }
 
     /// Derives the key that authenticates pod sessions from the ledger secret that would encrypt the handler's
-    /// transaction. The ledger secret itself is not kept.
+    /// transaction, and from the service secret, so that a recovery quorum cannot pose as a pod.
     pub fn derive_session_key(&mut self, ledger_secret: &AesKey) {
-        let key = hmac_sha256(ledger_secret.as_bytes(), b"cgs pod session key");
+        let key = hmac_sha256(&hmac_sha256(&*self.service_secret, b"cgs pod session key"), ledger_secret.as_bytes());
         self.session_key = Some(Zeroizing::new(key));
     }
 

@@ -316,7 +316,7 @@ impl Charge {
                 Ok(charged.withheld(hold.withhold(tx, context, item)?))
             }
             Hold::Renewed(why) => Ok(AttestedOutput::from(Output::empty()).withheld(why)),
-            Hold::Signed { recorded, item } => {
+            Hold::Signed { recorded, item, .. } => {
                 let lineage = require_consent(tx, contract, context.now())?;
                 let mut budgets = spending::status(tx, &lineage)?;
                 budgets.retain(|budget| self.amounts.contains_key(&budget.name));

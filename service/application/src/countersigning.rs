@@ -4,20 +4,22 @@ pub mod audit;
 pub(crate) mod chain;
 mod last_link;
 pub mod status;
+pub(crate) mod unlocking;
 
 use crypto::PublicKey;
 use handler::{ApiError, Caller, Output, Request, Result, Table};
 use kv::Tx;
 use protocol::{
     codes,
-    countersigning::{Checkpoint, Countersigner, LEVEL, Link, MESSAGE_TYPE, Nomination, Position},
+    countersigning::{Countersigner, LEVEL, Link, MESSAGE_TYPE, Nomination, Position},
     custody,
+    locks::{DepositLock, KeyedCheckpoint},
 };
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::{
-    attested::{AttestedContext, hold::unique_event},
+    attested::{AttestedContext, AttestedResult, hold::unique_event},
     authorisation::{authorise_write, require_active_member},
     format_level::require_level,
     option_status::NOT_ACCEPTED,
@@ -41,7 +43,7 @@ pub(crate) struct PendingNomination {
 }
 
 impl PendingNomination {
-    /// Extends the custody chain if the countersigner is new. Returns the deposit's link, which ties the profile to a copy
+    /// Extends the custody chain if the countersigner or its key for results is new. Returns the deposit's link, which ties the profile to a copy
     /// that has the new secret.
     pub(crate) fn complete(self, tx: &mut Tx) -> Result<Position> {
         if self.is_new {
@@ -62,7 +64,7 @@ pub(crate) fn nominate(
     tx: &mut Tx,
     caller: &Caller,
     contract: &str,
-    request: &Value,
+    (request, lock): (&Value, Option<&DepositLock>),
     context: &AttestedContext,
 ) -> Result<PendingNomination> {
     require_level(tx, LEVEL, "countersigning")?;
@@ -80,8 +82,9 @@ pub(crate) fn nominate(
         public_key: nominated_key(tx, &caller.id, chain.contract(), request)?,
         request: records::text(request, "countersigner")?.to_owned(),
     };
-    let known = chain.signer_id(tx, &caller.id)?.and_then(|id| chain.countersigners().get(&id));
-    let is_new = known.is_none();
+    let signer = chain.signer_id(tx, &caller.id)?.unwrap_or_else(|| caller.id.clone());
+    let known = chain.countersigners().get(&signer);
+    let mut is_new = known.is_none();
     match known {
         Some(known) if known.public_key == countersigner.public_key => {}
         Some(_) => {
@@ -95,6 +98,13 @@ pub(crate) fn nominate(
             return Err(invalid("Another member countersigns with this key."));
         }
         None => chain.add_countersigner(tx, &caller.id, countersigner),
+    }
+    if let Some(lock) = lock
+        && unlocking::set_result_key(tx, &chain, &signer, &lock.result_key)?
+    {
+        // Audits expect this write with the custody entry, which keeps clean rooms from copies that would not lock results.
+        chain.write_countersigners(tx);
+        is_new = true;
     }
     let event = unique_event(tx, context);
     Ok(PendingNomination { link: chain.append(tx, &*event, Link::default())?, is_new })
@@ -139,15 +149,25 @@ fn nominated_key(tx: &mut Tx, member: &str, contract: &str, request: &Value) -> 
 }
 
 /// `POST /app/contracts/{contractId}/checkpoints`: records a countersigner's checkpoint, which releases every request and
-/// result that waits for it. A checkpoint that is not the countersigner's latest has no effect.
+/// result that waits for it. A checkpoint that is not the countersigner's latest has no effect. Keys count only if
+/// the caller is the owner of their locks.
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 400 `InvalidInput`; 409 `CheckpointInvalid`.
-pub fn post_checkpoint(tx: &mut Tx, caller: &Caller, request: Request<'_, Checkpoint>) -> Result<Output> {
+pub fn post_checkpoint(
+    tx: &mut Tx,
+    caller: &Caller,
+    request: Request<'_, KeyedCheckpoint>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
     authorise_write(tx, caller)?;
-    let checkpoint = request.read()?;
-    Chain::read_or_new(tx, request.param("contractId"))?.record(tx, checkpoint)?;
-    Ok(Output::empty())
+    let KeyedCheckpoint { checkpoint, unlock } = request.read()?;
+    let mut chain = Chain::read_or_new(tx, request.param("contractId"))?;
+    chain.record(tx, checkpoint)?;
+    if let Some((signer, sent)) = chain.signer_id(tx, &caller.id)?.zip(unlock) {
+        unlocking::receive(tx, context, &chain, &signer, sent)?;
+    }
+    Ok(Output::empty().into())
 }
 
 /// Appends a withdrawal to the chain if the caller countersigns, so that no copy without the withdrawal can use a later

@@ -5,16 +5,21 @@ use kv::Tx;
 use protocol::{
     consent::{ConsentAction, ConsentItem, DepositConditions, code},
     custody,
+    locks::DepositLock,
+    owner_access::MAX_SECRET_UTF16_UNITS,
 };
 use schemars::JsonSchema;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::{
-    format_level::require_level_3,
+    format_level::{require_level, require_level_3},
     records::{self, SERVICE, ServiceRecord, invalid},
     signed_consent::SignedConsent,
 };
+
+/// Maximum length of a lock's ID and ciphertext, in bytes. A UTF-16 code unit takes up to four in base64.
+const MAX_LOCK_BYTES: usize = 4 * MAX_SECRET_UTF16_UNITS + 128;
 
 /// A deposit with conditions. Nodes that do not enforce conditions reject this form.
 #[derive(JsonSchema)]
@@ -28,6 +33,8 @@ pub struct ConditionalDeposit {
     /// A base64-encoded `COSE_Sign1` message of type `countersigner` over `{contractId, publicKey}`, with the ID of the
     /// lineage's first contract. Nothing is then disclosed under the lineage without that key's checkpoint. Only for secrets.
     pub countersigner: Option<String>,
+    /// The locked secret, which needs `countersigner`. The value in `deposit` is then its outline.
+    pub lock: Option<DepositLock>,
 }
 
 /// The body of a request that stores a deposit, in either form. It has no `Debug`, because it contains the deposit.
@@ -36,13 +43,14 @@ pub(crate) struct DepositRequest {
     pub(crate) body: Value,
     pub(crate) conditions: DepositConditions,
     pub(crate) countersigner: Option<Value>,
+    pub(crate) lock: Option<DepositLock>,
     request: Option<Value>,
 }
 
 impl DepositRequest {
     /// Wraps a body that cannot have conditions.
     pub(crate) fn unconditional(body: Value) -> Self {
-        Self { body, conditions: DepositConditions::default(), countersigner: None, request: None }
+        Self { body, conditions: DepositConditions::default(), countersigner: None, lock: None, request: None }
     }
 
     /// Parses a request's body. `value_fields` are the fields that can hold the deposit in the ordinary body.
@@ -71,15 +79,30 @@ impl DepositRequest {
         let conditions = take("conditions");
         let request = take("request");
         let countersigner = Some(take("countersigner")).filter(|given| !given.is_null());
+        let lock = Option::<DepositLock>::deserialize(take("lock"));
+        let lock = lock.map_err(|why| invalid(format!("lock is malformed: {why}.")))?;
+        if let Some(DepositLock { value, .. }) = &lock {
+            require_level(tx, protocol::LEVEL_9, "locked deposits")?;
+            if countersigner.is_none() || value.id.len() + value.sealed.len() > MAX_LOCK_BYTES {
+                return Err(invalid("lock is too long, or comes without countersigner."));
+            }
+        }
         let conditions = Option::<DepositConditions>::deserialize(conditions);
         let conditions = conditions.map_err(|why| invalid(format!("conditions is malformed: {why}.")))?;
-        let is_known = |name: &String| ["deposit", "conditions", "request", "countersigner"].contains(&name.as_str());
+        let is_known =
+            |name: &String| ["deposit", "conditions", "request", "countersigner", "lock"].contains(&name.as_str());
         if !deposit.is_object() || !body.as_object().is_some_and(|fields| fields.keys().all(is_known)) {
             return Err(invalid(
-                "deposit must be an object, and only conditions, request and countersigner can accompany it.",
+                "deposit must be an object, and only conditions, request, countersigner and lock can accompany it.",
             ));
         }
-        Ok(Self { body: deposit, conditions: conditions.unwrap_or_default(), countersigner, request: Some(request) })
+        Ok(Self {
+            body: deposit,
+            conditions: conditions.unwrap_or_default(),
+            countersigner,
+            lock,
+            request: Some(request),
+        })
     }
 
     /// Verifies the request's signature, if it has one.

@@ -54,12 +54,13 @@ pub fn withheld_after(tx: &Tx, caller: &Caller, clock: u64) -> Result<Vec<Deposi
 pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Deposit>> {
     let mut deposits = Vec::new();
     for ((contract, id), mut values) in history::stored_by(tx, owner)? {
-        let deposit = |seqno: u64, state: DepositState| Deposit {
+        let deposit = |seqno: u64, state: DepositState, locked: bool| Deposit {
             contract: contract.clone(),
             name: SecretId::parse(&id).map_or("", |id| id.name).to_owned(),
             seqno,
             state,
             tied: false,
+            locked,
             withheld: None,
         };
         let current = history::current_fingerprints(tx, &contract, &id)?;
@@ -69,11 +70,12 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Depo
             deposits.push(Deposit {
                 tied,
                 withheld: tied.then(|| withheld(tx, &contract, &id, clock)).flatten(),
-                ..deposit(seqno, DepositState::Stored)
+                ..deposit(seqno, DepositState::Stored, history::are_locked(tx, (&contract, &id), &current)?)
             });
         }
         let state = stored.map_or(DepositState::Deleted, |_| DepositState::Replaced);
-        deposits.extend(values.into_values().min().map(|seqno| deposit(seqno, state)));
+        let locked = history::are_locked(tx, (&contract, &id), values.keys())?;
+        deposits.extend(values.into_values().min().map(|seqno| deposit(seqno, state, locked)));
     }
     Ok(deposits)
 }

@@ -5,7 +5,7 @@ use handler::{ApiError, Caller, Input, Output, Result, Table};
 use kv::Tx;
 use protocol::{
     LEVEL_9, SecretId, codes,
-    imported_tables::{EXCLUSIONS_LINE, StoredExclusions},
+    imported_tables::{StoredExclusions, split_exclusions},
 };
 use serde_json::json;
 
@@ -21,7 +21,7 @@ const EXCLUSIONS: Table<StoredExclusions> = Table::plain("secret_exclusions");
 
 /// Stores the exclusions that end a data grant, and returns the grant without them.
 pub fn detach<'a>(tx: &mut Tx, contract: &str, id: &str, value: &'a str) -> &'a str {
-    match value.split_once(&format!("\n{EXCLUSIONS_LINE}")) {
+    match split_exclusions(value) {
         Some((grant, text)) if is_data_grant(id, grant) && has_level(tx, LEVEL_9) => {
             EXCLUSIONS.put(tx, &key(contract, id), &StoredExclusions { value: Some(text.to_owned()) });
             grant
@@ -56,7 +56,7 @@ fn key(contract: &str, id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use kv::UNIT_KEY;
-    use protocol::tables::FORMAT;
+    use protocol::{imported_tables::EXCLUSIONS_LINE, tables::FORMAT};
     use serde_json::Value;
 
     use super::*;

@@ -19,6 +19,7 @@ mod resource;
 mod session;
 
 use attestation::policy::{Explained, explain};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::JweRecipient;
 use handler::{ApiError, Caller, Input, Output, Result, from_unique_json};
 use kv::Tx;
@@ -29,7 +30,7 @@ use crate::{
     attested::{
         AdmittedRequest, AttestedContext, AttestedResult, ReleasedItem, SessionProof,
         matching::{self, PolicyMismatch},
-        release,
+        release_secret,
     },
     authorisation::authorise_write,
     secrets::{self, SecretReference},
@@ -139,7 +140,10 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
     };
     let found = located.read(tx, &verified)?;
     let item = ReleasedItem { kind: found.kind, id: &found.id, statements: &[], content: &found.content };
-    release(tx, context, &verified, item, move || Ok(found.bytes))
+    release_secret(tx, context, &verified, (item, found.value), move |_, value| {
+        let bytes = if found.is_encoded { STANDARD.decode(value) } else { Ok(value.into()) };
+        bytes.map(crypto::Zeroizing::new).map_err(|_| ApiError::internal("the resource is not valid base64"))
+    })
 }
 
 /// `POST /kbs/v0/resource/{contractId}/{type}/{tag}`: stores the request body as a resource, in a secret named

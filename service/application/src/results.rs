@@ -22,6 +22,7 @@ mod announcement;
 pub mod audit;
 mod content;
 mod list;
+pub(crate) mod lock;
 mod order;
 mod proof;
 mod rejection;
@@ -167,8 +168,9 @@ pub fn get_result(
             && !retention::is_description_withheld(tx, contract, &record, context.now())?
         {
             crate::attested::hold::require_signed_result(tx, contract, id)?;
-            result.description = Some(private.description);
-            result.salt = Some(private.salt);
+            // A result that was rejected while it was locked has neither.
+            result.description = Some(private.description).filter(|text| !text.is_empty());
+            result.salt = Some(private.salt).filter(|text| !text.is_empty());
         }
         result.reasons = Some(private.reasons);
     }

@@ -9,6 +9,7 @@ pub(crate) mod history;
 mod inputs;
 pub(crate) mod pause;
 pub(crate) mod tie;
+mod value;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
@@ -20,6 +21,8 @@ use kv::{Tx, lossy};
 use protocol::{
     SecretId, codes,
     consent::{ConsentAction, ConsentItem},
+    locks::LockedValue,
+    owner_access::excess_length,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -28,7 +31,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData,
-        is_clean_room, matching::DelegateName, release,
+        is_clean_room, matching::DelegateName, release_secret,
     },
     authorisation::{authorise, authorise_write},
     countersigning,
@@ -45,6 +48,8 @@ pub use inputs::{get_file, granted_input, list_inputs};
 pub(crate) use inputs::{of_parties, require_party};
 pub use pause::{pause_secret, resume_secret};
 use tie::TiedRelease;
+use value::LOCKED;
+pub(crate) use value::{SecretValue, lost_lock};
 use write::SecretWrite;
 
 /// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
@@ -121,7 +126,7 @@ pub enum NewSecret {
     /// A secret signed by a clean room.
     Signed(WithSignedData),
     /// A secret that a member or user stores only under conditions.
-    Conditional(ConditionalDeposit),
+    Conditional(Box<ConditionalDeposit>),
 }
 
 /// `PUT
@@ -158,10 +163,12 @@ pub fn put_secret(
     let name = input.param("secretName");
     let signed = deposit.signature(tx, caller, &input, ConsentItem::Secret { name: name.to_owned() })?;
     let nomination = match &deposit.countersigner {
-        Some(nomination) => Some(countersigning::nominate(tx, caller, contract, nomination, context)?),
+        Some(nomination) => {
+            Some(countersigning::nominate(tx, caller, contract, (nomination, deposit.lock.as_ref()), context)?)
+        }
         None => None,
     };
-    let DepositRequest { body, conditions, .. } = deposit;
+    let DepositRequest { body, conditions, lock, .. } = deposit;
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
     let requested = Attributes {
@@ -171,7 +178,7 @@ pub fn put_secret(
     let id = SecretId::new(owner, name).to_string();
     let value = crate::exclusions::detach(tx, contract, &id, value);
     let stored = match if_absent {
-        Some(_) => attributes_of_value(tx, contract, &id, value)?,
+        Some(_) => attributes_of_value(tx, contract, &id, value, lock.is_some())?,
         None => None,
     };
     // Repeating a value without its encoding must not change the bytes that pods receive.
@@ -179,7 +186,7 @@ pub fn put_secret(
         Attributes { is_encoded: requested.is_encoded || stored.is_some_and(|stored| stored.is_encoded), ..requested };
     let request = SecretWrite { conditions, signed, is_countersigned: nomination.is_some(), clock: context.now() };
     if stored != Some(wanted) || request.renews(tx, contract, &id) {
-        request.apply(tx, &input, &id, &wanted.record(value)?)?;
+        request.apply(tx, &input, &id, &wanted.record(value, lock.map(|lock| lock.value))?)?;
     } else {
         check_custody(tx, &request.conditions)?;
     }
@@ -203,13 +210,14 @@ impl Attributes {
         }
     }
 
-    fn record(self, value: &str) -> Result<Value> {
-        if self.is_encoded {
+    fn record(self, value: &str, locked: Option<LockedValue>) -> Result<Value> {
+        if self.is_encoded && locked.is_none() {
             check_base64(value)?;
         }
         let mut record = Map::from_iter([("value".to_owned(), value.into())]);
         add_some(&mut record, "encoding", self.is_encoded.then_some(BASE64));
         add_some(&mut record, ALLOW_TRUSTED_HOST, self.allows_trusted_host.then_some(true));
+        add_some(&mut record, LOCKED, locked.map(|locked| json!(locked)));
         Ok(record.into())
     }
 }
@@ -257,7 +265,13 @@ pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> 
 ///
 /// # Errors
 /// 409 `SecretExists` if the secret has a different value.
-fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Result<Option<Attributes>> {
+fn attributes_of_value(
+    tx: &mut Tx,
+    contract: &str,
+    id: &str,
+    value: &str,
+    is_locked: bool,
+) -> Result<Option<Attributes>> {
     for contract in terms::lineage(tx, contract)? {
         let Some(record) = table(&contract).get(tx, id)? else {
             continue;
@@ -267,8 +281,9 @@ fn attributes_of_value(tx: &mut Tx, contract: &str, id: &str, value: &str) -> Re
         if crypto::sha256(stored.as_bytes()) == crypto::sha256(value.as_bytes()) {
             return Ok(Some(Attributes::of(&record)));
         }
+        let what = if is_locked || record.get(LOCKED).is_some() { "value or lock" } else { "value" };
         let message = format!(
-            "The secret '{id}' already has a different value. To overwrite it, the request must explicitly replace \
+            "The secret '{id}' already has a different {what}. To overwrite it, the request must explicitly replace \
              it."
         );
         return Err(ApiError::new(409, codes::SECRET_EXISTS, message));
@@ -291,11 +306,10 @@ pub fn get_secret(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut Att
     let id = input.param("secretName");
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
     let (table, record) = find(tx, &verified, id)?;
-    let value = stored_value(&table, &record)?;
-    grants::require_plain_secret(id, value)?;
-    let value = Zeroizing::new(value.as_bytes().to_vec());
+    let value = SecretValue::read(&table, id, &record)?;
+    grants::require_plain_secret(id, value.lines())?;
     let item = ReleasedItem { kind: "secret", id, statements: &[], content: &version_of(tx, &table, id) };
-    release(tx, context, &verified, item, move || Ok(value))
+    release_secret(tx, context, &verified, (item, value), |_, value| Ok(Zeroizing::new(value.as_bytes().to_vec())))
 }
 
 /// Returns a string that identifies the stored version of a secret without revealing its value.
@@ -359,7 +373,20 @@ pub(crate) fn locate(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<(St
     Ok(None)
 }
 
-/// Returns the value in a secret's record from `table`.
+/// Returns the ID of each locked secret that a contract has or inherits, with the ID of its lock.
+pub(crate) fn locks(tx: &mut Tx, contract: &str) -> Result<Vec<(String, String)>> {
+    let mut locks = BTreeMap::new();
+    for holder in terms::lineage(tx, contract)?.iter().rev() {
+        let table = table(holder);
+        for (id, record) in table.all::<Vec<_>>(tx)? {
+            let lock = SecretValue::read(&table.name, &id, &record)?.lock().map(str::to_owned);
+            locks.insert(id, lock);
+        }
+    }
+    Ok(locks.into_iter().filter_map(|(id, lock)| Some((id, lock?))).collect())
+}
+
+/// Returns the value in a secret's record from `table`, or the outline of a locked value.
 ///
 /// # Errors
 /// 500 if the record has no value.
@@ -513,13 +540,7 @@ fn value(value: Option<&Value>) -> Result<&str> {
     let missing = |message: &str| ApiError::bad_request(codes::VALUE_MISSING, message);
     let given = value.filter(|value| is_truthy(value)).ok_or_else(|| missing("Value must be supplied."))?;
     let text = given.as_str().ok_or_else(|| missing("Value must be supplied as a string in the 'value' field."))?;
-    let units = text.encode_utf16().count();
-    if units <= MAX_UTF16_UNITS {
-        return Ok(text);
-    }
-    let message =
-        format!("Length of the value should not exceed {MAX_UTF16_UNITS} characters. Input is {units} characters.");
-    Err(ApiError::bad_request(codes::VALUE_TOO_LARGE, message))
+    excess_length(text).map_or(Ok(text), |message| Err(ApiError::bad_request(codes::VALUE_TOO_LARGE, message)))
 }
 
 #[cfg(test)]

@@ -43,6 +43,17 @@ impl CleanRoom {
         })
     }
 
+    /// Creates a clean room with a new key and empty host data, whose `report` a chip with the certificates `chain` signs.
+    ///
+    /// # Errors
+    /// If the key or the report cannot be generated.
+    pub fn attested_by(chain: &[u8], report: impl FnOnce(&[u8; 64]) -> Result<Vec<u8>>) -> Result<Self> {
+        let (public_key, private_key) = crypto::wrap::generate_rsa_pair()?;
+        let report = report(&attestation::report_data_of(public_key.as_bytes(), None))?;
+        let attestation = json!({"evidence": STANDARD.encode(report), "endorsements": STANDARD.encode(chain)});
+        Ok(Self { attestation, public_key, private_key: private_key.to_string(), host_data: "00".repeat(32) })
+    }
+
     /// Returns a copy of the evidence with one bit of its report data flipped, which invalidates its signature.
     ///
     /// # Errors

@@ -85,7 +85,14 @@ pub fn question(member: &Member, id: &str, digest: &str, low: usize) -> Result<V
     Ok(json!({"request": STANDARD.encode(signed)}))
 }
 
-/// Creates the profile `owner` in `profiles`, and provides the data set `rows` from it with `--countersign`.
+/// Returns the limit with which version 0.4 made a member countersign.
+#[must_use]
+pub fn countersigning_term(member: &Member) -> Value {
+    json!({"kind": "secret", "item": format!("{}_cgs-countersigned", member.id), "most": 1})
+}
+
+/// Creates the profile `owner` in `profiles`, and provides the data set `rows` from it. Without a TEE, that
+/// countersigns only under the owner's [`countersigning_term`].
 ///
 /// # Errors
 /// Fails if a command fails.
@@ -94,7 +101,7 @@ pub fn provide_countersigned(node: &Node, owner: &Member, profiles: &Path) -> Re
     let file = profiles.join("rows.txt");
     std::fs::write(&file, "the rows")?;
     let [file, store] = [file, profiles.join("store")].map(|path| path.display().to_string());
-    let arguments = ["data", "provide", CONTRACT, &file, "--raw", "--to", &store, "--countersign"];
+    let arguments = ["data", "provide", CONTRACT, &file, "--raw", "--to", &store];
     cgs(profiles, &arguments)?.expect_success("cgs data provide").map(drop)
 }
 

@@ -274,6 +274,10 @@ impl std::error::Error for ProgramFailure {}
 /// # Errors
 /// If the program cannot be started, or is killed because it timed out.
 pub fn run(command: &mut Command) -> Result<ProgramOutput> {
+    // Tests decide when an owner is online.
+    if command.get_envs().all(|(name, _)| name != "CGS_COUNTERSIGNER") {
+        command.env("CGS_COUNTERSIGNER", "off");
+    }
     let name = command.get_program().display().to_string();
     let started = Instant::now();
     let mut child = command

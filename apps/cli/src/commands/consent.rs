@@ -3,6 +3,8 @@
 mod countersigner;
 mod table_note;
 
+use std::io::IsTerminal as _;
+
 use client::{AccessWithdrawal, Status, Switch};
 use crypto::shell_word;
 use itertools::Itertools;
@@ -53,7 +55,9 @@ pub(crate) enum ConsentCommand {
     ///   cgs consent withdraw trial
     #[command(verbatim_doc_comment)]
     Withdraw(ContractArgs),
-    /// Give your consent again after withdrawing it, or after restoring a profile that countersigns
+    /// Give your consent again after withdrawing it, or to resume countersigning
+    ///
+    /// A profile stops countersigning if it was restored, and after a recovery, an upgrade or a new constitution.
     ///
     ///   cgs consent give trial
     #[command(verbatim_doc_comment)]
@@ -65,6 +69,14 @@ pub(crate) enum ConsentCommand {
     ///   cgs consent show trial
     #[command(verbatim_doc_comment)]
     Show(ContractArgs),
+    /// Countersign and unlock your data until interrupted
+    ///
+    /// Every command starts this in the background once the profile has locked data, unless
+    /// CGS_COUNTERSIGNER is off.
+    ///
+    ///   cgs consent countersign
+    #[command(verbatim_doc_comment)]
+    Countersign,
     #[command(flatten)]
     Countersigner(countersigner::CountersignerCommand),
 }
@@ -93,6 +105,12 @@ pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
     match verb {
         ConsentCommand::Countersigner(verb) => {
             context.online(async |session| Box::pin(countersigner::run(verb, session, context)).await).await
+        }
+        ConsentCommand::Countersign => {
+            if !std::io::stdin().is_terminal() {
+                crate::passphrase::forbid_prompts();
+            }
+            Box::pin(hosting::countersigner::run(&context.active_profile()?)).await
         }
         ConsentCommand::Withdraw(one) => {
             let work = async |session: &Session| set(one, Switch::Disabled, session, context).await;

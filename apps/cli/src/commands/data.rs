@@ -110,7 +110,7 @@ pub(crate) enum DataCommand {
     /// The command runs the same checks as for a deposit, and stores the verified token signing keys
     /// in Vault. Repeat the setup after the keys are rotated. AWS, Azure and MinIO fetch the keys from the
     /// issuer URL, so they need either --host-keys, if you control that URL, or --accept
-    /// sole-decryptor.
+    /// unlocked-key.
     ///
     ///   cgs data setup trial > setup.sh
     ///   cgs data setup trial --vault https://vault.example:8200 --transit-key trial --pin-software

@@ -70,10 +70,6 @@ pub(crate) struct JoinArgs {
     /// The name and code of another member, instead of asking for confirmation; repeat this for each of them
     #[arg(long, value_name = "NAME=CODE", value_parser = named_code)]
     code: Vec<NamedCode>,
-    /// Require every recovery share, including yours, to decrypt the ledger for as long as you are a member. If any
-    /// share is lost, the service cannot be recovered
-    #[arg(long, conflicts_with = "name")]
-    require_all_shares: bool,
     #[command(flatten)]
     programs: ProgramArgs,
     #[command(flatten)]
@@ -161,12 +157,12 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
     let is_checked = Cell::new(false);
     let joining = async |session: &Session| {
         let reporting = context.for_step(&me.profile, Results::AsNotes);
-        let verifying = verify::accepting(&risks.accept, args.require_all_shares, &expected, session, &reporting);
+        let verifying = verify::accepting(&risks.accept, &expected, session, &reporting);
         let members = Box::pin(verifying).await?.0.members;
         context.note(codes(&members, &invitation.member_id).to_string().trim_end());
         check_members(&members, &invitation.member_id, &args.code)?;
         is_checked.set(true);
-        activate::complete(&risks, args.require_all_shares, &members, session).await?;
+        activate::complete(&risks, &members, session).await?;
         let spare = activate::complete_spare_key(session, &quiet);
         let drill = rehearse::if_due(session, &quiet);
         // Neither is cancelled if the other fails, because each may already have been signed. On a terminal, the

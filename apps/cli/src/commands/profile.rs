@@ -89,7 +89,7 @@ fn remove(name: &str, context: &Context) -> Result {
     let pending = profiles.pending_withdrawals(name).unwrap_or_default();
     let countersigned = profiles.countersigned_contracts(name).unwrap_or_default().join(", ");
     let question = format!(
-        "This profile countersigns {}. Without its keys, you can only leave, with your spare key. Delete them too?",
+        "This profile countersigns {}. Without its keys, your data there is lost, and a successor needs your spare key. Delete them too?",
         one_line(&countersigned)
     );
     let directory = profiles.directory().join(name);

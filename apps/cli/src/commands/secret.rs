@@ -184,7 +184,7 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     }
     if args.is_typed() {
         // Refuse before the owner has typed the value.
-        session.check_deposit(contract).await?;
+        session.check_secret_deposit(contract).await?;
     }
     let value = value(args, context)?;
     let allowed_before = session.trusted_host_secrets(contract).await?;

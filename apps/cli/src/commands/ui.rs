@@ -103,7 +103,15 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
             usage!("cannot open the web UI, because its control socket could not be created in {}", directory.display())
         })?;
         args.announce_url(&address, profile.as_deref(), true, context)?;
-        std::future::pending().await
+        // Data that is provided in the browser must stay available after this command has ended.
+        let chosen = || profile.clone().or_else(|| profiles.current().ok()?);
+        loop {
+            if let Some(name) = chosen().filter(|name| profiles.holds_locks(name).unwrap_or(false)) {
+                crate::support::countersigning::keep_running(&context.for_step(&name, crate::context::Results::Hidden));
+                return std::future::pending().await;
+            }
+            tokio::time::sleep(WATCH_INTERVAL).await;
+        }
     };
     tokio::select! {
         served = serving => served,

@@ -71,7 +71,6 @@ pub(super) fn sentence(hint: &Hint) -> String {
         }
         Hint::Verify => "Run `cgs service verify`".into(),
         Hint::VerifyAgain => "Resolve the mismatch and run `cgs service verify` again".into(),
-        Hint::VerifyForAdvice => "`cgs service verify` says what to do".into(),
         Hint::VerifyAndActivate => "Run `cgs service verify`, and then `cgs member activate`".into(),
         Hint::NameImageOrValue => {
             "Pass the node image's manifest to `cgs login` with --image, or the expected value with \
@@ -106,11 +105,9 @@ pub(super) fn sentence(hint: &Hint) -> String {
              key has a passphrase or is not next to your signing key"
                 .into()
         }
-        Hint::MembersConfirmKeys => "Members confirm their keys with `cgs service acknowledge`".into(),
         Hint::RequireShares { count } => {
             format!("To require a majority of the shares, run `cgs service set recovery-threshold {count} --vote`")
         }
-        Hint::RaiseThreshold => "Propose a higher threshold with `cgs service set recovery-threshold`".into(),
         Hint::TestShare => "To test a share, run `cgs member rehearse`".into(),
         Hint::ReplaceTokenKey => {
             "Propose `cgs oidc rotate --compromised`, run `cgs oidc generate-key` after the vote, and update every \
@@ -155,24 +152,19 @@ pub(super) fn sentence(hint: &Hint) -> String {
              file"
                 .into()
         }
-        Hint::WithdrawInstead => {
-            "To stop releases and keep your share, withdraw your consent instead: cgs consent withdraw CONTRACT".into()
-        }
         Hint::RejectResult { contract, id } => {
             format!("To reject it, run `cgs review {} {} --reject`", word(contract), word(id))
         }
         Hint::Countersign { contract } => {
-            format!("To protect newer data, run `cgs data provide {} PATH --countersign`", word(contract))
+            format!("To protect newer data, run `cgs data provide {} PATH`", word(contract))
         }
-        Hint::UseOtherProfile { contract } => {
-            format!(
-                "Run `cgs status` there. If it is lost, run `cgs consent leave {} --spare-key FILE`",
-                word(contract)
-            )
+        Hint::UseOtherProfile => {
+            "Run `cgs status` there. If it is lost, run `cgs consent successor --spare-key FILE`".into()
         }
         Hint::ResumeAfterRestore { contract } => {
             format!("Repeat your withdrawals since the backup, and then run `cgs consent give {}`", word(contract))
         }
+        Hint::ApproveChange { contract } => format!("If you agreed to that, run `cgs consent give {}`", word(contract)),
         Hint::GiveConsent => "run `cgs consent give`".into(),
         Hint::ReviewLoss => "Run `cgs review`".into(),
         Hint::AcceptLoss => "If you accept that, run `cgs review --accept-rollback`".into(),

@@ -46,13 +46,12 @@ fn advice_for_code(code: &str) -> &'static str {
         "CountersignerExists" => "To take over, run `cgs consent successor`.",
         "PolicyNotApproved" => {
             "The owner reviews `cgs contract show` and `cgs policy show`, and then repeats `cgs data provide`, `cgs \
-             data grant` or `cgs secret put`. If the terms require it to countersign, it runs `cgs data provide \
-             --countersign`."
+             data grant` or `cgs secret put`."
         }
         "PolicyChanged" => "Run `cgs contract show` and `cgs policy show`.",
         "CustodyChanged" => "Run `cgs service verify`.",
         "AwaitingOwner" => {
-            "`cgs review` also countersigns. An owner that has lost its countersigning profile runs `cgs consent leave` \
+            "`cgs review` also countersigns. An owner that has lost its countersigning profile runs `cgs consent successor` \
              with its spare key."
         }
         "SparkNotAllowed" => "The option for that term is --allow-spark.",

@@ -6,7 +6,6 @@ use client::{
     PinPolicy,
     countersigning::{ChainStatus, Verdict},
 };
-use crypto::shell_word;
 use tasks::{error::Result, members::directory::MemberDirectory};
 
 use crate::{
@@ -75,13 +74,11 @@ pub(crate) async fn sign_own(session: &Session) -> Result {
     Ok(())
 }
 
-/// Returns the command that starts the agent for the session's profile. Without `--profile`, an agent has no identity.
-pub(crate) fn agent_command(session: &Session, context: &Context) -> String {
-    let command = context.command("agent serve");
-    if command.contains(" --profile ") {
-        command
-    } else {
-        format!("{command} --profile {}", shell_word(&session.profile))
+/// Starts the selected profile's background countersigner if it is needed. A failure is only a warning.
+pub(crate) fn keep_running(context: &Context) {
+    let Ok(profile) = context.active_profile() else { return };
+    if let Err(why) = hosting::countersigner::ensure(&profile, crate::passphrase::typed_passphrase()) {
+        context.note(format!("warning: could not set up the countersigner, for which clean rooms wait: {why}"));
     }
 }
 
@@ -135,18 +132,17 @@ pub(crate) fn describe_waiting(
         let is_countersigner = !session.cannot_countersign(&chain.contract_id)?;
         lines.extend(chain.awaited().map(|member| {
             if session.me() != Some(member) {
-                format!("{contract} waits for {}'s agent to countersign", one_line(people.name(member)))
+                format!("{contract} waits for {}'s machine to countersign", one_line(people.name(member)))
             } else if is_countersigner {
                 format!(
-                    "{contract} waits for your countersignature. Start `{}`, or run `{}`, which also says why \
-                     if this profile refuses to sign",
-                    agent_command(session, context),
+                    "{contract} waits for your countersignature. If that lasts, run `{}`, which says why this \
+                     profile does not sign",
                     context.command("review")
                 )
             } else {
                 format!(
                     "{contract} waits for the profile that countersigns for you, so run `cgs review` there. If that \
-                     profile is lost, run `cgs consent leave` with your spare key"
+                     profile is lost, run `cgs consent successor` with your spare key"
                 )
             }
         }));

@@ -92,7 +92,7 @@ impl AcceptArgs {
         let service = session.accepting(Acceptance::from_risks(&risks)).asking(caller.clone());
         let outcome = Box::pin(work(&session.with_service(service))).await;
         let mut warnings = caller.warnings.lock();
-        warnings.retain(|finding| context.verbose || !was_shown(&finding.into(), context));
+        warnings.retain(|finding| finding.concern != Concern::FirstLock);
         warn(&warnings, context);
         outcome.map_err(offer_digest)
     }
@@ -132,6 +132,10 @@ impl RiskOwner for Caller {
     fn warn(&self, finding: &RiskFinding) {
         let mut warnings = self.warnings.lock();
         if !warnings.contains(finding) {
+            // The other warnings follow the command's outcome, but this one must precede the lock.
+            if finding.concern == Concern::FirstLock {
+                self.output.remark(format!("note: {}", one_line(&finding.text)));
+            }
             warnings.push(finding.clone());
         }
     }
@@ -169,31 +173,9 @@ fn offer_digest(error: TaskError) -> TaskError {
     }
 }
 
-/// Prints findings to standard error. Those that the member has already accepted need `--verbose` or JSON output.
+/// Prints findings to standard error.
 pub(crate) fn print(findings: &[ProposalFinding], context: &Context) {
-    let shows_all = context.verbose || context.output.is_json();
-    let shown = findings.iter().filter(|finding| shows_all || !finding.is_implied);
-    context.note_each(shown.map(|finding| context.word(&finding.note_for_signer())));
-}
-
-/// Records that a decision has stated these warnings, or that an accepted risk implies them, so that later deposits do
-/// not repeat them.
-pub(crate) fn record_shown(findings: &[ProposalFinding], context: &Context) -> Result {
-    let profiles = context.profiles()?;
-    let profile = context.profile()?;
-    for finding in findings {
-        profiles.remember(&profile, &record_file(finding), &true)?;
-    }
-    Ok(())
-}
-
-fn was_shown(finding: &ProposalFinding, context: &Context) -> bool {
-    let recall = || context.profiles().ok()?.recall::<bool>(&context.profile().ok()?, &record_file(finding)).ok()?;
-    recall() == Some(true)
-}
-
-fn record_file(finding: &ProposalFinding) -> String {
-    super::records::record_file("warned", &finding.text)
+    context.note_each(findings.iter().map(|finding| context.word(&finding.note_for_signer())));
 }
 
 /// Prints one line for each finding that the caller has not accepted. If a node has no TEE, the findings that follow from
@@ -224,7 +206,7 @@ fn describe(risk: Risk) -> Option<&'static str> {
             "The service has admitted AMD Milan processors or machines below the firmware baseline, whose evidence can \
              be forged"
         }
-        Risk::SoleDecryptor => "One other member can decrypt your deposits, or could read a key that protects them",
+        Risk::UnlockedKey => "Your key is not locked, so a majority of the members or a hidden copy can obtain it",
         Risk::CustomRules => {
             "The service has had a custom or downgraded constitution, approves proposals automatically, or restarts \
              without witnesses"

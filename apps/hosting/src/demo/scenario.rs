@@ -331,7 +331,7 @@ async fn join<'a>(
 /// Verifies the service like `cgs service verify --accept virtual-platform`.
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
-    let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default(), false).await?;
+    let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default()).await?;
     let verdict = service.record_verification(&assessment, &report, invitation, &[Risk::VirtualPlatform]);
     if verdict.await? != Verdict::Verified {
         return Err(TaskError::Demo(format!("the service does not match the invitation: {:?}", assessment.findings)));

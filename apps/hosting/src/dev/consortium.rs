@@ -106,7 +106,7 @@ impl DevConsortium {
 
     /// Has every party accept the risks of a local test service, so that their deposits are not refused.
     pub(super) async fn accept_risks(&self) -> Result {
-        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor, Risk::ExistingContract]);
+        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform, Risk::ExistingContract]);
         for party in &self.parties {
             party.service.accept_risks(&acceptance).await?;
         }

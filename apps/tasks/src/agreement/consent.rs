@@ -10,26 +10,28 @@ pub const EXECUTION_OPTION: &str = "execution";
 pub struct ConsentPlan<'a> {
     contract: &'a str,
     document: Option<&'a str>,
-    is_restored: bool,
+    stop: Option<Verdict>,
 }
 
 impl<'a> ConsentPlan<'a> {
     pub async fn read(contract: &'a str, document: Option<&'a str>, service: &Service) -> client::Result<Self> {
-        let is_restored = document.is_none() && service.is_restored(contract).await?;
-        Ok(Self { contract, document, is_restored })
+        let stop = if document.is_none() { service.countersigning_stop(contract).await? } else { None };
+        Ok(Self { contract, document, stop })
     }
 
-    /// Returns what a restored profile must be told first, because its consent resumes its countersigning (D177).
+    /// Returns what the owner must be told first, because its consent resumes its countersigning (D177, D243).
     pub fn warning(&self) -> Option<Verdict> {
-        self.is_restored.then_some(Verdict::Restored)
+        self.stop
     }
 
     pub async fn apply(&self, service: &Service) -> client::Result<()> {
         let contract = self.contract;
-        match self.document {
-            Some(document) => service.set_document_option(contract, document, EXECUTION_OPTION, Switch::Enabled).await,
-            None if self.is_restored => service.resume_countersigning(contract).await,
-            None => service.set_consent(contract, Switch::Enabled).await,
+        match (self.document, self.stop) {
+            (Some(document), _) => {
+                service.set_document_option(contract, document, EXECUTION_OPTION, Switch::Enabled).await
+            }
+            (None, Some(stop)) => service.resume_countersigning(contract, stop).await,
+            (None, None) => service.set_consent(contract, Switch::Enabled).await,
         }
     }
 }

@@ -173,7 +173,7 @@ const WAS_REPLACED: &str = ", which ended when this contract was accepted. Its s
     spending against budgets with the same name";
 
 const COUNTERSIGNS: &str =
-    " must countersign from its first deposit, unless it has left. Clean rooms and results wait for its agent";
+    " must countersign from its first deposit, unless it has left. Clean rooms and results wait for its machine";
 
 /// Describes a contract text that is sealed.
 const SEALED: &str = "sealed, so only the parties and their clean rooms can read it";

@@ -198,7 +198,6 @@ impl Plan {
             if !is_refused || attempt == MAX_ATTEMPTS || service.proposals().await? == before {
                 for entry in &mut plan.entries {
                     entry.findings.extend(crate::voting::check::check_replacements(&entry.actions, service).await?);
-                    entry.findings.extend(crate::voting::check::check_custody(&entry.actions, service).await);
                 }
                 plan.earlier_proposals = before.into_iter().map(|proposal| proposal.id).collect();
                 return Ok((plan, present));

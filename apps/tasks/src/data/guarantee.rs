@@ -1,9 +1,6 @@
 //! Tells an owner whether the guarantee holds for its data, after a deposit or a withdrawal.
 
-use client::{
-    AccessWithdrawal, ClientError, Service,
-    custody::{Condition, Guarantee},
-};
+use client::{AccessWithdrawal, ClientError, Service, custody::Guarantee};
 use text_diff::one_line;
 
 use super::data_sets::other_contracts_note;
@@ -36,7 +33,7 @@ pub fn line(guarantee: &Guarantee) -> Note {
 
 /// Reports the line after a deposit, unless the owner has just been told that the service has no TEE.
 pub async fn report_deposit(contract: &str, service: &Service, reporter: &Reporter) {
-    if let Some(guarantee) = read(contract, service, reporter).await.filter(|found| !found.lacks(Condition::Tee)) {
+    if let Some(guarantee) = read(contract, service, reporter).await.filter(Guarantee::has_tee) {
         reporter.advise(&Note::new("note: ").join(line(&guarantee)));
     }
 }
@@ -55,11 +52,11 @@ pub async fn report_copies(contract: &str, sent: &[AccessWithdrawal], service: &
     let is_countersigned = sent.iter().all(|withdrawal| service.holds_everywhere(withdrawal));
     let guarantee = read(contract, service, reporter).await;
     // Without a TEE, the host needs no copy to read the data.
-    if !is_countersigned && guarantee.as_ref().is_none_or(|found| !found.lacks(Condition::Tee)) {
+    if !is_countersigned && guarantee.as_ref().is_none_or(Guarantee::has_tee) {
         reporter.note(HIDDEN_COPY);
     }
     match guarantee {
-        Some(found) if !found.holds() && (is_countersigned || !found.lacks(Condition::Tee)) => {
+        Some(found) if !found.holds() && (is_countersigned || found.has_tee()) => {
             reporter.advise(&Note::new("note: ").join(line(&found)));
         }
         Some(_) if is_countersigned => reporter.note("note: this withdrawal holds in every copy of the service"),

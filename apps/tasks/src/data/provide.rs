@@ -80,8 +80,6 @@ pub struct Request<'a> {
     pub job_outputs: Option<bool>,
     /// Whether to replace a secret of this name whatever it is, and to upload every part again.
     pub is_replacing: bool,
-    /// Whether to disclose nothing under the contract, from now on, without this profile's countersignature.
-    pub is_countersigned: bool,
     /// The ledger position at which the owner saw the grant and the consent. A later withdrawal makes the service refuse
     /// this version, however long the import and the upload take.
     pub read_at: Precondition,
@@ -121,13 +119,13 @@ pub fn provide<'a>(
     owner: &'a Owner<'a>,
 ) -> BoxFuture<'a, Result<Provided>> {
     Box::pin(async move {
-        let service = owner.service.countersigning(request.is_countersigned);
-        let owner = &Owner { service: &service, ..*owner };
+        let service = owner.service;
         let Request { contract, name, .. } = request;
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
         let evidence = Box::pin(async { Ok(owner.service.quote().await) });
         let (lineage, known, quote) =
             tokio::try_join!(Lineage::read_current(contract, owner.service), reading, evidence)?;
+        let is_virtual = quote.is_ok_and(|quote| quote.is_virtual());
         if let Content::Table(table) = &content {
             Box::pin(known.check_new_table(table, contract, name, owner)).await?;
         }
@@ -146,7 +144,8 @@ pub fn provide<'a>(
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
             && update.is_none()
-            // Older copies of the service would release the old key without a countersignature.
+            // The old key may not be locked, and a removal must not leave a key that opens later versions.
+            && is_virtual
             && !countersigns(&lineage, owner.service)?
             && !publication.is_pending()
         {
@@ -176,7 +175,7 @@ pub fn provide<'a>(
         }
         warn_of_missing_setup(&request.store, contract, owner).await;
         // Without a TEE, the report is empty and would only cost a round trip.
-        if !quote.is_ok_and(|quote| quote.is_virtual()) {
+        if !is_virtual {
             guarantee::report_deposit(contract, owner.service, owner.reporter).await;
         }
         Ok(Provided {

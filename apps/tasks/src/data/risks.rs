@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use attestation::TrustedOperator;
 use client::{
     Action, Service,
-    custody::{Concern, Risk, RiskFinding},
+    custody::{Risk, RiskFinding},
 };
 use itertools::Itertools;
 use protocol::JsonFields as _;
@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     policies::lint::describe_trusted_hosts,
-    voting::check::{ProposalFinding, Severity, arguments_of, unless_refused},
+    voting::check::{ProposalFinding, arguments_of, unless_refused},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +33,7 @@ impl RiskQuestion {
             Risk::VirtualPlatform | Risk::UnattestedProgram | Risk::UnprovenCustody | Risk::ForgeableEvidence => {
                 Some(Self::ServiceHosts)
             }
-            Risk::SoleDecryptor | Risk::CustomRules => Some(Self::Members),
+            Risk::UnlockedKey | Risk::CustomRules => Some(Self::Members),
             Risk::UnrestrictedVerifier | Risk::UnidentifiedCleanRoom => Some(Self::CleanRoomHost),
             _ => None,
         }
@@ -56,28 +56,6 @@ impl RiskQuestion {
             Self::CleanRoomHost => "Do you trust the clean room's host with your data?",
         }
     }
-}
-
-/// Converts the advice about a member's deposits into findings. If a request fails, the warning stays a warning.
-pub async fn rank(warnings: &[RiskFinding], service: &Service) -> Vec<ProposalFinding> {
-    let mut findings = Vec::new();
-    for warning in warnings {
-        let mut finding = ProposalFinding::from(warning);
-        match warning.concern {
-            // The host of a node without a TEE needs no copy of the service to do any of this.
-            Concern::UnreviewedResults | Concern::CustomWorkload => {
-                let accepts_host = |risk: &RiskFinding| risk.concern == Concern::VirtualPlatform && risk.is_accepted;
-                finding.is_implied =
-                    service.deposit_risks(None).await.is_ok_and(|risks| risks.iter().any(accepts_host));
-            }
-            Concern::QuorumWithoutOwner if service.deposits().await.is_ok_and(|deposits| deposits.is_empty()) => {
-                finding.severity = Severity::Note;
-            }
-            _ => {}
-        }
-        findings.push(finding);
-    }
-    findings
 }
 
 /// Turns the warning about a contract's trusted hosts into a note unless they gain access to any data. A new contract has

@@ -58,6 +58,8 @@ pub struct KeyChoices {
 pub struct ChosenServices {
     pub grant: Grant,
     pub allows_trusted_host: bool,
+    /// Whether the grant is going to be locked.
+    pub is_locked: bool,
     /// Whether the service still holds the previous grant of this key, which can be replaced without `--replace`.
     replaces_own_grant: bool,
     location: Location,
@@ -71,7 +73,7 @@ impl ServiceChoices {
     pub async fn choose(&self, data: &GrantedData<'_>, owner: &Owner<'_>) -> Result<ChosenServices> {
         let service = owner.service;
         // A refusal must come before the owner's key service is asked, and before anything is uploaded or proposed.
-        service.check_deposit(data.contract).await?;
+        let is_locked = service.check_secret_deposit(data.contract).await?.locks();
         let previous = self.previous_grant(data, owner).await?;
         let previous = previous.as_ref();
         let same_key = previous.filter(|previous| previous.keys == fingerprints(data.keys));
@@ -122,6 +124,7 @@ impl ServiceChoices {
             }
         };
         Ok(ChosenServices {
+            is_locked,
             location: self.location.to_remember(stored.as_ref(), previous),
             grant: Grant { key, stored },
             allows_trusted_host,

@@ -11,11 +11,7 @@ mod replacement;
 
 use std::{collections::BTreeMap, fmt};
 
-use client::{
-    Action, ClientError, Member, NextPolicy, Service, TokenIssuers,
-    custody::{Concern, RiskFinding},
-};
-use futures_util::future::BoxFuture;
+use client::{Action, ClientError, Member, NextPolicy, Service, TokenIssuers, custody::RiskFinding};
 use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -36,9 +32,6 @@ pub struct ProposalFinding {
     pub severity: Severity,
     /// A single-line message without a final full stop. It can contain text written by members.
     pub text: String,
-    /// Whether the member has already accepted this risk, or a greater one. Only detailed output repeats it (D169).
-    #[serde(skip)]
-    pub is_implied: bool,
     /// The hints that `text` states.
     #[serde(skip)]
     pub hints: Vec<Hint>,
@@ -98,28 +91,14 @@ pub(crate) async fn check_proposal(
     findings.extend(state.check(actions));
     let mut findings = Box::pin(risks::rank_trusted_hosts(findings, actions, service)).await?;
     findings.extend(check_replacements(actions, service).await?);
-    findings.extend(check_custody(actions, service).await);
     Ok(findings)
-}
-
-/// Returns what the actions mean for the caller's deposits, apart from the risks that a vote must accept. The future is
-/// boxed to limit the nesting depth of its callers' types.
-pub(crate) fn check_custody<'a>(actions: &'a [Action], service: &'a Service) -> BoxFuture<'a, Vec<ProposalFinding>> {
-    Box::pin(async move {
-        let warnings = service.ballot_warnings(actions).await;
-        risks::rank(&warnings, service).await
-    })
 }
 
 impl From<&RiskFinding> for ProposalFinding {
     fn from(finding: &RiskFinding) -> Self {
-        let severity = match finding.concern {
-            Concern::CustomWorkload => Severity::Note,
-            _ => Severity::Warning,
-        };
         Self {
             hints: finding.hints.iter().cloned().map(Hint::Client).collect(),
-            ..Self::new(severity, finding.to_string())
+            ..Self::new(Severity::Warning, finding.to_string())
         }
     }
 }
@@ -131,7 +110,7 @@ impl ProposalFinding {
     }
 
     pub(crate) fn new(severity: Severity, text: impl AsRef<str>) -> Self {
-        Self { severity, text: one_line(text.as_ref()).into_owned(), is_implied: false, hints: Vec::new() }
+        Self { severity, text: one_line(text.as_ref()).into_owned(), hints: Vec::new() }
     }
 
     /// Appends a hint to the text, as a further sentence.

@@ -56,7 +56,7 @@ struct ConsentSwitch {
     read_at: Option<Precondition>,
     /// Whether the member consents, or `None` if the contract does not need its consent.
     mine: Option<bool>,
-    /// Present if the profile was restored, which counts as a withdrawal.
+    /// Present if the profile has stopped countersigning, which counts as a withdrawal.
     restored: Option<Verdict>,
     /// Names of the other parties that have withdrawn consent.
     others: Vec<String>,

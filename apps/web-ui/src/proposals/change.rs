@@ -82,7 +82,6 @@ pub(crate) async fn parts(decision: &ProposalDecision, visit: &PageContext) -> R
     let warnings = decision
         .findings
         .iter()
-        .filter(|finding| !finding.is_implied)
         .map(|finding| format!("<p class=\"no\">{}</p>", escape(&findings::finding_sentence(finding))));
     let warnings: String = warnings.collect();
     parts.extend((!warnings.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(warnings))));

@@ -122,8 +122,6 @@ struct ImportPage<'a> {
     file: &'a str,
     /// The existing table of which the file looks like a new version.
     refreshed: Option<String>,
-    /// The result of [`PendingUpload::intent_suffix`].
-    countersigning: &'static str,
     fields: &'a ImportFields,
     host: &'a HostPermission,
     risks: Safe<String>,
@@ -148,11 +146,7 @@ impl ApprovalPage for ImportPage<'_> {
             _ if self.fields.shares_columns => ", show its columns to the parties",
             _ => "",
         };
-        let wants = format!(
-            "provide the table {name} to {contract}{sharing}{}{}",
-            self.host.intent_suffix(),
-            self.countersigning
-        );
+        let wants = format!("provide the table {name} to {contract}{sharing}{}", self.host.intent_suffix());
         let action =
             |found: &Findings| FormAction::new(format!("{}/provide-table", self.here), &wants).with_digest(&found.seen);
         self.findings.map(action).into_iter().collect()
@@ -260,7 +254,6 @@ impl<'a> ImportDraft<'a> {
             here: url(contract, &self.file.id),
             file: &self.file.name,
             refreshed,
-            countersigning: self.file.intent_suffix(),
             fields: &self.fields,
             host: &self.host,
             risks: deposit_notice(self.visit, contract).await?,

@@ -369,7 +369,7 @@ fn invalid_invitation() -> Refusal {
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Verification, Failure> {
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
     let trusted = TrustedPrograms::default();
-    let (assessment, _, report) = Box::pin(assess(service, expectations, &trusted, false)).await?;
+    let (assessment, _, report) = Box::pin(assess(service, expectations, &trusted)).await?;
     Ok(Verification { assessment, report })
 }
 

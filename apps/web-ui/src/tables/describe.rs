@@ -59,8 +59,6 @@ struct DescribePage<'a> {
     file: &'a str,
     /// The existing table of which the file looks like a new version.
     refreshed: Option<String>,
-    /// The result of [`PendingUpload::intent_suffix`].
-    countersigning: &'static str,
     rows: String,
     fields: &'a TableFields,
     budgets: &'a [Budget],
@@ -89,12 +87,11 @@ impl ApprovalPage for DescribePage<'_> {
             return Vec::new();
         };
         let wants = format!(
-            "publish the table {} in {}{}{}{}",
+            "publish the table {} in {}{}{}",
             self.fields.name,
             self.contract,
             delivery::intent_suffix(self.destination),
-            self.host.intent_suffix(),
-            self.countersigning
+            self.host.intent_suffix()
         );
         vec![FormAction::new(format!("{}/describe", self.here), &wants).with_digest(&sheet.seen)]
     }
@@ -258,7 +255,6 @@ impl<'a> DescriptionDraft<'a> {
             address: tasks::TextKind::Contract.address(self.contract),
             file: &self.file.name,
             refreshed,
-            countersigning: self.file.intent_suffix(),
             rows: count(self.guess.rows),
             fields: &self.fields,
             budgets: &self.budgets,
@@ -409,7 +405,6 @@ pub(super) async fn sign_for(
         delivers: described.file.fields.delivers,
         trusted_host: described.host.choice(),
         moves_key: false,
-        is_countersigned: described.file.fields.is_countersigned,
         read_at,
     };
     if let Err(why) = version.sign(checked, &visit).await {
@@ -447,7 +442,6 @@ mod tests {
         let table = fields.table("ada").unwrap();
         let report = tabular::convert(&table, file.as_bytes(), io::sink()).unwrap();
         let page = DescribePage {
-            countersigning: "",
             frame: PageLayout::bare(""),
             contract: "trial",
             address: String::new(),

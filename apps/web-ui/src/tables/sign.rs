@@ -37,7 +37,6 @@ pub(super) struct NewVersion<'a> {
     pub(super) trusted_host: Option<bool>,
     /// Whether the owner has agreed that the service holds the key instead of its key service.
     pub(super) moves_key: bool,
-    pub(super) is_countersigned: bool,
     pub(super) read_at: Precondition,
 }
 
@@ -58,7 +57,6 @@ impl NewVersion<'_> {
             key: KeyChoices { trusted_host: self.trusted_host, in_service: self.moves_key, kek: None },
             job_outputs: None,
             is_replacing: false,
-            is_countersigned: self.is_countersigned,
             read_at: self.read_at,
         };
         let explain = move |why| match why {

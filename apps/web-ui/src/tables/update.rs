@@ -107,10 +107,9 @@ async fn use_file(
     table.gives_consent = !found.0.state.has_consent() && crate::user::current_user().is_none();
     let report = table.report.clone();
     crate::user::describe_signature(&format!(
-        "replace the file of the table {name} in {contract}{}{}{}",
+        "replace the file of the table {name} in {contract}{}{}",
         delivery::intent_suffix(&destination),
-        host.intent_suffix(),
-        file.intent_suffix()
+        host.intent_suffix()
     ));
     host.declare(visit.service(), contract, name).await?;
     let new = NewVersion {
@@ -120,7 +119,6 @@ async fn use_file(
         delivers: false,
         trusted_host: host.choice(),
         moves_key: file.fields.moves_key,
-        is_countersigned: file.fields.is_countersigned,
         read_at: read_at.unwrap_or(found.1),
     };
     let failure = new.sign(table, visit).await.err();

@@ -252,7 +252,6 @@ pub(super) async fn sign(
         delivers: false,
         trusted_host: draft.host.choice(),
         moves_key: false,
-        is_countersigned: draft.file.fields.is_countersigned,
         read_at: draft.read_at,
     };
     if let Err(why) = version.sign(checked, &visit).await {

@@ -22,7 +22,7 @@ use crate::support::{
     open_service,
 };
 
-const PUT: &str = "secret put study key --value synthetic --accept virtual-platform --accept sole-decryptor \
+const PUT: &str = "secret put study key --value synthetic --accept virtual-platform \
      --accept existing-contract";
 
 /// A service with the founder and Birch.

@@ -42,57 +42,18 @@ fn open_proposals(person: &TestUser) -> usize {
 
 #[test]
 #[ignore = "slow"]
-fn withdrawal_outlasts_departure_of_warned_member() {
+fn withdrawal_outlasts_departure() {
     let (_scratch, node, founder) = with_policy();
     let birch = founder.with_member("birch").wary();
     let room = CleanRoom::connect(&node);
     assert!(room.may_run("trial"));
     birch.run_line("consent withdraw trial").expect_exit(0);
-    let warned = birch.run_line("member remove birch --vote").expect_exit(13);
-    assert!(warned.contains("once you give up your vote") && warned.contains("consent withdraw CONTRACT"), "{warned}");
-    birch.run_line("member remove birch --vote --accept sole-decryptor").expect_exit(0);
+    birch.run_line("member remove birch --vote").expect_exit(0);
     founder.approve("").expect_exit(0);
     assert_eq!(founder.run_json("member list").as_array().unwrap().len(), 1);
     assert!(!room.may_run("trial"));
     let shown = founder.run_line("consent show trial").expect_exit(0);
     assert!(shown.contains("replacement contract"), "{shown}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn member_signs_no_exposing_ballot_without_acceptance() {
-    let (_scratch, _node, founder) = open_service();
-    let birch = founder.with_member("birch").wary();
-    birch.write("operator.json", &json!({"identifier": "birch", "isOperator": true}));
-    let removal = json!({"name": "remove_member", "args": {"member_id": birch.run_json("member show")["memberId"]}});
-    birch.write("removal.json", &json!({"actions": [removal]}));
-    write_keys("cedar", &birch.directory);
-    for line in [
-        "member remove birch",
-        "member set-data birch --data operator.json",
-        "proposal create removal.json",
-        "service set recovery-threshold 1",
-        "member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --recovery-role Owner",
-    ] {
-        let refused = birch.run_line(&format!("{line} --vote")).expect_exit(13);
-        assert!(refused.contains("--accept sole-decryptor"), "{line}: {refused}");
-    }
-    assert_eq!(open_proposals(&founder), 0);
-
-    let lowering = founder.run_json("service set recovery-threshold 1 --vote");
-    let id = lowering["proposal"]["proposalId"].as_str().unwrap();
-    let shown = birch.run_line("proposal show").expect_exit(0);
-    assert!(shown.contains("lets member0 alone decrypt"), "{shown}");
-    birch.approve(id).expect_exit(13);
-    let through_library = birch.online("birch", async |service| Ok(service.vote(id, &client::Ballot::Accept).await));
-    assert!(matches!(through_library, Err(client::ClientError::Blocked { .. })));
-    birch.run_json(&format!("review {id} --reject"));
-    assert_eq!(birch.run_json(&format!("proposal show {id}"))["proposal"]["ballotCount"], 2);
-
-    let removal = founder.run_json("member remove birch --vote");
-    let id = removal["proposal"]["proposalId"].as_str().unwrap();
-    let left = birch.approve_with(id, "--accept sole-decryptor");
-    assert!(left.expect_exit(0).contains("is Accepted"));
 }
 
 #[test]

@@ -209,7 +209,6 @@ fn yaml_keeps_its_comments() {
 #[test]
 #[ignore = "slow"]
 fn a_sealed_text_is_edited_in_private_files() {
-    const RISK: &str = "--accept sole-decryptor";
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
     founder.write("c.json", &json!({"price": 10, "until": 2030}));
@@ -217,9 +216,9 @@ fn a_sealed_text_is_edited_in_private_files() {
     let first = version(&founder, "trial");
 
     founder.write("hers.json", &json!({"price": 10, "until": 2040}));
-    let hers = command_as(&ada, &format!("contract update trial --file hers.json --version {first} {RISK}"));
+    let hers = command_as(&ada, &format!("contract update trial --file hers.json --version {first}"));
     let script = format!("ls -ld $1 $(dirname $1) > listed; sed -i s/10/12/ $1; {hers}");
-    edit(&founder, &format!("contract edit trial {RISK}"), &script).expect_exit(0);
+    edit(&founder, "contract edit trial", &script).expect_exit(0);
     let listed = fs::read_to_string(founder.directory.join("listed")).unwrap();
     assert!(listed.lines().all(|line| line.get(4..10) == Some("------")), "{listed}");
     assert!(!Path::new(listed.split_whitespace().last().unwrap()).exists(), "{listed}");

@@ -39,7 +39,7 @@ fn client_knows_the_default_constitution() {
 
 #[test]
 #[ignore = "slow"]
-fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
+fn partners_join_together_and_see_the_threshold_that_follows() {
     let (_scratch, _node, founder) = open_service_with(|node| node["command"]["start"]["strict"] = true.into());
     founder.run_line(VERIFY).expect_exit(0);
     founder.run_line("service acknowledge").expect_exit(0);
@@ -52,9 +52,6 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
     cedar.run_line(VERIFY).expect_exit(0);
 
     birch.run_line("member activate").expect_exit(0);
-    assert_eq!(blocking(&birch, "birch"), [Concern::SoleDecryptor]);
-    let said = birch.run_line(VERIFY).expect_exit(0);
-    assert!(said.contains("once invited members become active") && !said.contains("operators leave"), "{said}");
     cedar.run_line("member activate").expect_exit(0);
     assert_eq!(blocking(&birch, "birch"), []);
 }
@@ -64,16 +61,16 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
 fn later_weakening_needs_a_new_acceptance() {
     let (_scratch, _node, founder) = open_service();
     let accept = || {
-        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform, Risk::SoleDecryptor]);
+        let acceptance = Acceptance::from_risks(&[Risk::VirtualPlatform, Risk::CustomRules]);
         founder.online("me", async |service| service.accept_risks(&acceptance).await);
         assert_eq!(blocking(&founder, "me"), []);
     };
     accept();
-    add(&founder, "birch", "");
-    assert_eq!(blocking(&founder, "me"), [Concern::SoleDecryptor]);
+    founder.decide("option enable autoapprove-cleanroompolicy-proposal");
+    assert_eq!(blocking(&founder, "me"), [Concern::AutomaticApproval]);
     accept();
-    add(&founder, "cedar", "");
-    assert_eq!(blocking(&founder, "me"), [Concern::SoleDecryptor]);
+    founder.decide("option enable autoapprove-deploymentspec-proposal");
+    assert_eq!(blocking(&founder, "me"), [Concern::AutomaticApproval]);
 }
 
 #[test]

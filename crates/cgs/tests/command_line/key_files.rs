@@ -88,7 +88,7 @@ fn key_vault_exports_work_as_member_credentials() {
     let vault = sample("rc2.pfx");
     let said = founder.run_line(&format!("member add vault --cert {vault} --vote")).expect_exit(1);
     assert!(said.contains("CGS_PASSPHRASE_FILE"), "{said}");
-    let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote --accept sole-decryptor"));
+    let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote"));
     assert!(added.status.success(), "{added:?}");
     let member = TestUser::new(&founder.directory, "vault");
     // Activation saves the spare key beside this file.

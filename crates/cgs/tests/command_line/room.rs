@@ -95,13 +95,13 @@ fn withheld_data_is_for_its_owner_to_fix() {
     founder.write("trial.json", &json!({ "purpose": "testing" }));
     founder.run_json("contract create trial --file trial.json --party member0");
     founder.decide("contract propose trial");
-    let put = "secret put trial key --value synthetic --accept sole-decryptor --accept existing-contract";
+    let put = "secret put trial key --value synthetic --accept existing-contract";
     birch.run_line(put).expect_exit(0);
     founder.decide(&format!("policy propose trial --host-data {HOST_DATA}"));
     let said = report(&founder, &room_line());
     assert_contains(&said, &["who can fix it: birch, by reading `cgs policy show trial`"]);
 
-    birch.run_line("member remove birch --vote --accept sole-decryptor").expect_exit(0);
+    birch.run_line("member remove birch --vote").expect_exit(0);
     founder.approve("").expect_exit(0);
     let said = report(&founder, &room_line());
     assert_contains(&said, &["Otherwise the parties, with a replacement contract"]);

@@ -3,16 +3,23 @@
 
 use std::time::Duration;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::Zeroizing;
 use http::Method;
 use kv::TxId;
 use protocol::{
-    add_some,
+    SecretId, add_some, codes,
     consent::{ConsentAction, ConsentItem, DepositConditions, code},
-    terms::Terms,
+    imported_tables::split_exclusions,
+    locks::{DepositLock, outline},
+    owner_access::excess_length,
 };
 use serde_json::{Map, Value, json};
 
-use crate::{Answer, Body, ClientError, Result, Service, custody::Condition};
+use crate::{
+    Answer, Body, ClientError, Result, Service,
+    custody::{Exposure, Locking},
+};
 
 /// Maximum number of times that a deposit passes the gate while the custody chain is changing.
 const MAX_ATTEMPTS: u32 = 6;
@@ -37,22 +44,55 @@ impl DepositRequest<'_> {
     }
 }
 
+/// Replaces the value in a secret's `body` with its outline, and returns the locked value. The node cannot check a locked
+/// value, so this refuses what the node would refuse.
+fn lock_value(body: &mut Map<String, Value>, lock: impl FnOnce(&str) -> Result<DepositLock>) -> Result<DepositLock> {
+    let refusal = |code: &str, message: String| ClientError::Refused { status: 400, code: code.into(), message };
+    let field = if body.contains_key("valueIfAbsent") { "valueIfAbsent" } else { "value" };
+    let text = match body.shift_remove(field) {
+        Some(Value::String(text)) if !text.is_empty() => Zeroizing::new(text),
+        _ => return Err(refusal(codes::VALUE_MISSING, "Value must be supplied as a string.".into())),
+    };
+    if let Some(message) = excess_length(&text) {
+        return Err(refusal(codes::VALUE_TOO_LARGE, message));
+    }
+    if body.get("encoding") == Some(&json!("base64")) && STANDARD.decode(&*text).map(Zeroizing::new).is_err() {
+        let message = "The encoding is set to base64, but the value is not valid base64.";
+        return Err(refusal(codes::INVALID_INPUT, message.into()));
+    }
+    // The node keeps the exclusions apart from the grant.
+    let (value, exclusions) = text.split_at(split_exclusions(&text).map_or(text.len(), |(grant, _)| grant.len()));
+    let locked = lock(value)?;
+    body.shift_remove("value");
+    body.insert(field.into(), (outline(&locked.value.id, value) + exclusions).into());
+    Ok(locked)
+}
+
 impl Service {
     /// Sends a deposit, and returns the response whatever its status.
-    pub(super) async fn send_deposit(&self, deposit: DepositRequest<'_>) -> Result<Answer> {
-        let (conditions, is_term) = self.deposit_conditions(&deposit).await?;
-        let nomination = match deposit.item {
-            ConsentItem::SealedText => None,
-            _ => Box::pin(self.prepare_nomination(deposit.contract, is_term)).await?,
-        };
-        if nomination.is_none() && deposit.item != ConsentItem::SealedText {
-            self.note_exposure(deposit.contract, Condition::Countersigning)?;
+    pub(super) async fn send_deposit(&self, mut deposit: DepositRequest<'_>) -> Result<Answer> {
+        let (conditions, locking) = self.deposit_conditions(&deposit).await?;
+        let mut nomination = None;
+        let mut attachments = Map::new();
+        if let ConsentItem::Secret { name } = &deposit.item {
+            nomination = Box::pin(self.prepare_nomination(deposit.contract, locking)).await?;
+            if let Some(nomination) = &nomination {
+                attachments.insert("countersigner".into(), nomination.request.as_str().into());
+                if self.has_format_level(protocol::LEVEL_9).await? {
+                    let id = SecretId::new(self.connection().identity()?.id(), name).to_string();
+                    let custody = conditions.custody.unwrap_or_default();
+                    let lock = lock_value(&mut deposit.body, |value| nomination.lock((&id, name), value, custody));
+                    attachments.insert("lock".into(), json!(lock.inspect_err(|_| drop(nomination.withdraw()))?));
+                }
+            }
+            if !attachments.contains_key("lock") {
+                self.note_exposure(deposit.contract, Exposure::Countersigning)?;
+            }
         }
-        let countersigner = nomination.as_ref().map(|nomination| nomination.request.as_str());
-        let answer = self.retry_deposit(&deposit, conditions, countersigner).await?;
+        let answer = self.retry_deposit(&deposit, conditions, &attachments).await?;
         match nomination {
             Some(nomination) if (400..500).contains(&answer.status) => nomination.withdraw()?,
-            // The first checkpoint settles which copy the profile follows. Otherwise, its agent signs it.
+            // The first checkpoint settles which copy the profile follows. Otherwise, its next round signs it.
             Some(_) => drop(Box::pin(self.countersign(None)).await),
             None => {}
         }
@@ -63,10 +103,10 @@ impl Service {
         &self,
         deposit: &DepositRequest<'_>,
         mut conditions: DepositConditions,
-        countersigner: Option<&str>,
+        attachments: &Map<String, Value>,
     ) -> Result<Answer> {
         for _ in 1..MAX_ATTEMPTS {
-            let answer = self.attempt_deposit(deposit, &conditions, countersigner).await?;
+            let answer = self.attempt_deposit(deposit, &conditions, attachments).await?;
             if !matches!(answer.status, 412 | 503) {
                 return Ok(answer);
             }
@@ -82,13 +122,16 @@ impl Service {
                 policy: conditions.policy.or(next.policy),
             };
         }
-        self.attempt_deposit(deposit, &conditions, countersigner).await
+        self.attempt_deposit(deposit, &conditions, attachments).await
     }
 
-    /// Runs the gate, and also returns whether the terms require the caller to countersign.
-    async fn deposit_conditions(&self, deposit: &DepositRequest<'_>) -> Result<(DepositConditions, bool)> {
-        let clearance = self.check_deposit(deposit.contract).await?;
+    /// Runs the gate, and also returns whether a secret is to be locked.
+    async fn deposit_conditions(&self, deposit: &DepositRequest<'_>) -> Result<(DepositConditions, Locking)> {
         let is_tied = deposit.item != ConsentItem::SealedText;
+        let clearance = match is_tied {
+            true => self.check_secret_deposit(deposit.contract).await?,
+            false => self.check_deposit(deposit.contract).await?,
+        };
         let policy = clearance.release_policy().filter(|_| is_tied);
         if clearance.head().is_none() || (is_tied && policy.is_none()) {
             return Err(ClientError::Refused {
@@ -100,26 +143,23 @@ impl Service {
             });
         }
         if is_tied {
-            let loose = deposit.allows_trusted_host().then_some(Condition::Policy);
+            let loose = deposit.allows_trusted_host().then_some(Exposure::Policy);
             for condition in clearance.broken.iter().copied().chain(loose) {
                 self.note_exposure(deposit.contract, condition)?;
             }
         }
-        let terms = clearance.release_policy().and_then(|policy| policy.terms.as_ref());
-        let is_term =
-            terms.is_some_and(|terms| Terms::from_json_lossy(terms).lists_countersigner(self.calling_member()));
         let conditions = DepositConditions {
             custody: clearance.head(),
             policy: policy.map(protocol::consent::ReleasePolicy::digest),
         };
-        Ok((conditions, is_term))
+        Ok((conditions, clearance.locking))
     }
 
     async fn attempt_deposit(
         &self,
         deposit: &DepositRequest<'_>,
         conditions: &DepositConditions,
-        countersigner: Option<&str>,
+        attachments: &Map<String, Value>,
     ) -> Result<Answer> {
         let action = ConsentAction::Deposit {
             conditions: conditions.clone(),
@@ -129,7 +169,7 @@ impl Service {
         let mut body =
             Map::from_iter([("deposit".into(), deposit.body.clone().into()), ("conditions".into(), json!(conditions))]);
         add_some(&mut body, "request", signed);
-        add_some(&mut body, "countersigner", countersigner);
+        body.extend(attachments.clone());
         let connection = self.connection();
         let body = Body::Json(body.into());
         // Writing a draft twice fails on the draft's version.

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Names,
-    custody::{Concern, CustodyReport, DepositReaders, KeyCustody, KeyRecord, Means, RecoveryKeyStatus, RiskFinding},
+    custody::{Concern, CustodyReport, DepositReaders, KeyCustody, KeyRecord, RecoveryKeyStatus, RiskFinding},
 };
 
 /// The [`Power`] holder label for the members that held enough shares before the service kept a custody chain.
@@ -49,12 +49,11 @@ pub(super) fn findings(report: &CustodyReport, names: &Names) -> Vec<Finding> {
     let upcoming = quorums.after_activation.as_ref();
     if let Some(quorum) = upcoming.or(quorums.current.as_ref()) {
         let when = if upcoming.is_some() { "once you are active, " } else { "" };
-        let text = format!("{when}a new deposit can be decrypted by {}", quorum.describe(names));
+        let text = format!(
+            "{when}the service can be recovered, and whatever is not locked can be read, by {}",
+            quorum.describe(names)
+        );
         findings.push(Finding::new(Level::Note, QUORUMS, text));
-    }
-    if let Some(groups) = quorums.without_caller.describe(names) {
-        let text = format!("your deposits could be decrypted without you by {groups}");
-        findings.push(Finding::new(if upcoming.is_some() { Level::Warning } else { Level::Note }, QUORUMS, text));
     }
     findings.extend(describe_deposits(&quorums.deposits, names));
     findings.extend(describe_constitutions(report));
@@ -71,18 +70,6 @@ pub(super) fn powers(report: &CustodyReport, names: &Names) -> Vec<Power> {
     } else if !report.custody.is_complete {
         let what = "possibly decrypt the secrets that were stored before the service was upgraded";
         powers.push(Power::new(EARLIER_HOLDERS, what));
-    }
-    let after_change = format!("after {}", report.quorums.pending_change.event());
-    for decryptor in &report.quorums.sole_decryptors {
-        let how = match decryptor.means {
-            Means::OwnShare => continue,
-            Means::OnlyVoter => "by lowering the recovery threshold",
-            Means::UnconfirmedKeys => "if it holds the unconfirmed recovery keys",
-            Means::MembershipChange => &after_change,
-            Means::Removal => "after removing the other voting member",
-        };
-        let what = format!("decrypt all secrets from a copy of the ledger, {how}");
-        powers.push(Power::new(names.of(&decryptor.member), what));
     }
     let mut readable: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for deposit in &report.quorums.deposits {

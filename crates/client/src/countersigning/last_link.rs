@@ -1,7 +1,6 @@
 //! Moves countersigning to another profile, or ends it (D176). The profile durably stops signing before it sends anything.
 
 use connection::path;
-use crypto::PublicKey;
 use protocol::{
     codes,
     consent::service_key_digest,
@@ -9,53 +8,94 @@ use protocol::{
 };
 use serde_json::json;
 
-use super::{ChainStatus, Role, StateFile};
+use super::{ChainStatus, StateFile, SuccessorOffer};
 use crate::{Body, ClientError, Result, Service, SpareKey};
 
 impl Service {
-    /// Prepares this profile to take over from the one that countersigns a contract for the caller. Returns the key and the
-    /// code for [`Self::move_countersigning`]. This profile takes over in its next [round](Self::countersign) after that.
+    /// Prepares this profile to take over from the one that countersigns a contract for the caller, or else every contract.
+    /// It takes over in its next [round](Self::countersign) after the [move](Self::move_countersigning).
     ///
     /// # Errors
     /// 400 `InvalidInput` unless another profile countersigns for the caller, and this one never has.
-    pub async fn prepare_successor(&self, contract: &str) -> Result<(PublicKey, String)> {
-        let (file, first, member) = self.own_lineage(contract).await?;
-        let chains = self.countersigners().await?;
-        if !chains.iter().any(|chain| chain.contract_id == first && chain.countersigner(member).is_some()) {
-            return Err(refusal("You do not countersign this contract."));
+    pub async fn prepare_successor(&self, contract: Option<&str>) -> Result<SuccessorOffer> {
+        let (file, member) = self.own_state().await?;
+        let mut chains = self.countersigners().await?;
+        let is_named = |chain: &ChainStatus| contract.is_none_or(|named| chain.contracts().any(|id| id == named));
+        chains.retain(|chain| chain.countersigner(member).is_some() && is_named(chain));
+        let mut offer = SuccessorOffer::default();
+        for chain in &chains {
+            let keys = file.offer(&chain.contract_id, &chain.contracts().cloned().collect::<Vec<_>>())?;
+            offer.0.extend(keys.map(|keys| (chain.contract_id.clone(), keys)));
         }
-        match file.add_lineage(&first, &[first.clone(), contract.to_owned()], Role::Successor)? {
-            (Role::Successor, key) => Ok((key.clone(), successor_code(&first, member, &key))),
-            _ => Err(refusal("This profile has already countersigned this contract. Use a new profile.")),
+        match (chains.is_empty(), offer.0.is_empty()) {
+            (true, _) => Err(refusal("You do not countersign such a contract.")),
+            (_, true) => Err(refusal("This profile has already countersigned there. Use a new profile.")),
+            _ => Ok(offer),
         }
     }
 
-    /// Hands a contract's countersigning over to a [successor](Self::prepare_successor), with the position, the
-    /// withdrawals and the pinned receipt. After a failure, this can be repeated with the same successor only.
+    /// Hands the countersigning of a contract, or else of all in the offer, over to a [successor](Self::prepare_successor),
+    /// with the position, the withdrawals, the pinned receipt and the lock keys. After a failure, this can be repeated with
+    /// the same successor only. Returns the IDs of the lineages' first contracts.
     ///
     /// # Errors
     /// 400 `InvalidInput` if the code is wrong, a node is too old, or this profile does not sign for this copy.
-    pub async fn move_countersigning(&self, contract: &str, successor: &PublicKey, code: &str) -> Result<()> {
-        let (file, first, member) = self.own_lineage(contract).await?;
-        if !code.eq_ignore_ascii_case(&successor_code(&first, member, successor)) {
-            return Err(refusal("The code does not match this key, contract and member."));
+    pub async fn move_countersigning(
+        &self,
+        contract: Option<&str>,
+        offer: &SuccessorOffer,
+        code: &str,
+    ) -> Result<Vec<String>> {
+        let (file, member) = self.own_state().await?;
+        if !code.eq_ignore_ascii_case(&offer.code(member)) {
+            return Err(refusal("The code does not match these keys and this member."));
         }
         let (_, chains) = self.poll(&file, None).await?;
-        let chain = chains.value.iter().find(|chain| chain.contract_id == first);
-        let known = file.read()?.lineage(&first).map(|own| own.contracts.clone()).unwrap_or_default();
-        let versions = chain.into_iter().flat_map(ChainStatus::contracts).chain(&known);
-        file.add_exposures(&first, self.exposures(versions)?)?;
         // The receipt of the profile's last vote may not have arrived.
         if !self.pins()?.is_empty() {
             Box::pin(self.pin_all_seen()).await?;
         }
-        let next = chain.map(|chain| file.hand_over(chain, member, successor)).transpose()?.flatten();
-        let next = next.ok_or_else(|| {
-            refusal(
-                "This profile does not countersign for this service, or no longer does. Countersign once, then retry.",
-            )
-        })?;
-        self.send_last_link(&file, &first, Some(next), None).await
+        let state = file.read()?;
+        let mut moved = Vec::new();
+        for chain in
+            chains.value.iter().filter(|chain| contract.is_none_or(|id| chain.contracts().any(|own| own == id)))
+        {
+            let first = &chain.contract_id;
+            let Some((own, keys)) = state.lineage(first).zip(offer.0.get(first)) else { continue };
+            file.add_exposures(first, self.exposures(chain.contracts().chain(&own.contracts))?)?;
+            let next = file.hand_over(chain, member, keys)?.ok_or_else(|| ClientError::Refused {
+                status: 400,
+                code: codes::INVALID_INPUT.into(),
+                message: format!(
+                    "Contract {first:?} has not moved, because this profile does not countersign it for this service, \
+                     or no longer does. Countersign once, then retry."
+                ),
+            })?;
+            self.send_last_link(&file, first, Some(next), None).await?;
+            moved.push(first.clone());
+        }
+        if moved.is_empty() {
+            Err(refusal("This profile countersigns no such contract of the successor."))
+        } else {
+            Ok(moved)
+        }
+    }
+
+    /// Makes this profile the successor of a lost one, for the contracts in its own `offer`. That removes the member's
+    /// secrets and closes their results. The profile then counts as [restored](super::Verdict::Restored).
+    ///
+    /// # Errors
+    /// 409 `CheckpointInvalid` if `spare` is not the member's spare key, or a node is too old.
+    pub async fn replace_lost_profile(&self, offer: &SuccessorOffer, spare: &SpareKey) -> Result<()> {
+        let (file, _) = self.own_state().await?;
+        for chain in self.countersigners().await? {
+            if let Some((keys, end)) = offer.0.get(&chain.contract_id).zip(chain.links.last()) {
+                let public_key = keys.countersigning.to_pem();
+                let next = Successor { position: end.position.clone(), state: String::new(), public_key };
+                self.send_last_link(&file, &chain.contract_id, Some(next), Some(spare)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Ends the caller's countersigning of a contract, and with it every use of the caller's data under that contract and
@@ -64,7 +104,8 @@ impl Service {
     /// # Errors
     /// 400 `InvalidInput` if the profile has no key for the contract, or a node is too old; 409 `CheckpointInvalid`.
     pub async fn leave_countersigning(&self, contract: &str, spare: Option<&SpareKey>) -> Result<()> {
-        let (file, first, _) = self.own_lineage(contract).await?;
+        let (file, _) = self.own_state().await?;
+        let first = self.first_contract(&file, contract).await?;
         file.leave(&first)?;
         self.send_last_link(&file, &first, None, spare).await
     }
@@ -91,12 +132,17 @@ impl Service {
         file.receive(first, link.successor.as_ref()).map(drop)
     }
 
-    /// Returns the state file, the first contract of a contract's lineage, and the caller's member ID.
-    async fn own_lineage(&self, contract: &str) -> Result<(StateFile, String, &str)> {
-        let (file, member) = self.countersigning_file().zip(self.calling_member()).ok_or(ClientError::NoIdentity)?;
+    /// Returns the state file and the caller's member ID.
+    async fn own_state(&self) -> Result<(StateFile, &str)> {
+        let own = self.countersigning_file().zip(self.calling_member()).ok_or(ClientError::NoIdentity)?;
         if self.chains(&ChainQuery::default()).await.is_ok_and(|chains| chains.last_links.is_none()) {
             return Err(refusal("A countersigner can move or leave only after all nodes have been upgraded."));
         }
+        Ok(own)
+    }
+
+    /// Returns the ID of the first contract of a contract's lineage.
+    async fn first_contract(&self, file: &StateFile, contract: &str) -> Result<String> {
         let mut first = file.read()?.first_contract(contract).cloned();
         if first.is_none() {
             first = match self.lineage(contract).await {
@@ -105,14 +151,8 @@ impl Service {
                 lineage => lineage?.pop(),
             };
         }
-        Ok((file, first.unwrap_or_else(|| contract.to_owned()), member))
+        Ok(first.unwrap_or_else(|| contract.to_owned()))
     }
-}
-
-/// Returns 96 bits that bind a successor's key to one member and lineage.
-fn successor_code(first: &str, member: &str, key: &PublicKey) -> String {
-    let digest = crypto::sha256(json!([first, member, key.id()]).to_string().as_bytes());
-    Vec::from_iter(digest.chunks(2).take(6).map(hex::encode)).join("-")
 }
 
 fn refusal(why: &str) -> ClientError {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::countersigning::{ChainQuery, ChainStatus, KeyStatus};
 
 use super::Role;
-use crate::{Result, Service, custody::Condition};
+use crate::{Result, Service, custody::Exposure};
 
 /// Who countersigns for an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub(crate) enum Signer {
     OtherCopy,
     /// This profile, once its owner gives consent again.
     Restored,
+    /// This profile, once its owner approves a change of the service.
+    Unapproved,
     OtherProfile,
     Left,
     Nobody,
@@ -26,7 +28,7 @@ pub(crate) struct Standing {
     pub(crate) signer: Signer,
     pub(crate) limits_lost_until: Option<u64>,
     /// The conditions that this profile or its predecessors have broken.
-    pub(crate) exposures: BTreeSet<Condition>,
+    pub(crate) exposures: BTreeSet<Exposure>,
     /// `None` if the node is too old to report them.
     pub(crate) keys: Option<Vec<KeyStatus>>,
 }
@@ -57,7 +59,10 @@ impl Service {
             Some(own) if own.role == Role::Left => Signer::Left,
             Some(own) if own.awaits_consent() => Signer::Restored,
             Some(own) if own.is_active() => match chain {
-                Some(chain) if own.follows(chain, member) => Signer::ThisProfile,
+                Some(chain) if own.follows(chain, member) => match self.is_unapproved(&file, &chains, first).await? {
+                    true => Signer::Unapproved,
+                    false => Signer::ThisProfile,
+                },
                 _ => Signer::OtherCopy,
             },
             _ if is_listed => Signer::OtherProfile,

@@ -3,7 +3,9 @@
 //! The positions are kept apart from the pinned receipt, which any command advances and `--accept-rollback` discards.
 
 mod file;
+mod keyring;
 mod keys;
+mod succession;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,11 +20,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AccessWithdrawal, Hint,
-    custody::Condition,
+    custody::Exposure,
     file_identity::{FileIdentity, SelfIdentifying},
 };
 
 pub(crate) use file::StateFile;
+pub(crate) use succession::SuccessorKeys;
 
 /// How far the node's clock may be ahead of this machine's, in seconds.
 const MAX_CLOCK_LEAD: i64 = 300;
@@ -65,6 +68,14 @@ pub enum Verdict {
         Hint::GiveConsent
     )]
     Restored,
+    /// The custody chain has a change that the owner has not [approved](crate::Service::resume_countersigning).
+    #[display(
+        "not countersigned, because the service has been recovered or upgraded, has another constitution, or has been \
+         without your vote. The other members could do that on a copy, to take your data. Make sure that you agreed to \
+         the change before you {}",
+        Hint::GiveConsent
+    )]
+    Unapproved,
 }
 
 impl Verdict {
@@ -72,7 +83,7 @@ impl Verdict {
     pub fn hint(self) -> Option<Hint> {
         match self {
             Self::Diverged { .. } => Some(Hint::AcceptLoss),
-            Self::Restored => Some(Hint::GiveConsent),
+            Self::Restored | Self::Unapproved => Some(Hint::GiveConsent),
             _ => None,
         }
     }
@@ -128,7 +139,7 @@ pub(crate) struct Lineage {
     /// The sequence number up to which deposited keys have lost their limits, in a restore or an accepted rollback.
     pub(crate) limits_lost_until: Option<u64>,
     /// The conditions of the guarantee that were broken before a move.
-    pub(crate) exposures: BTreeSet<Condition>,
+    pub(crate) exposures: BTreeSet<Exposure>,
     /// The last position that the profile has decided to sign.
     position: Option<Position>,
     /// The number of lost disclosures that the owner was shown, until a copy that has lost nothing responds.
@@ -313,6 +324,11 @@ impl State {
         true
     }
 
+    /// Returns whether the owner has withdrawn its consent to a lineage in this profile.
+    fn has_withdrawn_consent(&self, first: &str) -> bool {
+        self.keeps(&AccessWithdrawal::contract(first))
+    }
+
     /// Returns the withdrawals under their lineages' first contracts, which every copy knows.
     pub(super) fn withdrawn_items(&self) -> Vec<WithdrawnItem> {
         let item = |withdrawal: &AccessWithdrawal| WithdrawnItem {
@@ -340,7 +356,14 @@ impl State {
 
     /// Decides on a chain that was requested when this state was `before`, and returns the position to sign with
     /// [`Verdict::Signed`]. Returns `None` if nothing waits, or the response is outdated.
-    fn decide(&mut self, before: &Self, chain: &ChainStatus, member: &str, now: i64) -> Option<(Verdict, Position)> {
+    fn decide(
+        &mut self,
+        before: &Self,
+        chain: &ChainStatus,
+        member: &str,
+        now: i64,
+        is_approved: bool,
+    ) -> Option<(Verdict, Position)> {
         let asked = before.withdrawn_items();
         let is_outdated = !self.withdrawn_items().iter().all(|item| asked.contains(item));
         let lineage =
@@ -364,12 +387,14 @@ impl State {
         lineage.shown_loss = 0;
         lineage.learn_contracts(chain);
         let unsigned = || chain.unsigned_links(&own.member_id);
-        unsigned().next()?;
+        chain.waits_for(member).then_some(())?;
         let latest = u64::try_from(now + MAX_CLOCK_LEAD).unwrap_or_default() * 1000;
         let has_expired = chain.valid_until.is_some_and(|end| end <= now);
         let verdict = if chain.lacks_withdrawal {
             Verdict::Withdrawn
-        } else if has_expired && unsigned().any(|link| link.withdrawn_by.is_none()) {
+        } else if !is_approved {
+            Verdict::Unapproved
+        } else if has_expired && (unsigned().next().is_none() || unsigned().any(|link| link.withdrawn_by.is_none())) {
             Verdict::Expired
         } else if unsigned().any(|link| link.held_since > Some(latest)) {
             Verdict::Postdated

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use base64::prelude::*;
-use connection::{finding::RiskFinding, witnesses::key_id};
+use connection::{
+    finding::{Concern, RiskFinding},
+    witnesses::key_id,
+};
 use crypto::{Certificate, PublicKey, cose::Sign1};
 use protocol::custody::{Confirmation, CustodyChain, Risk};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    risks::KEYS_BEFORE_JOINING,
     state::AcceptedRisks,
     survey::{Refusals, Survey},
 };
@@ -45,6 +47,11 @@ impl Acceptance {
         for finding in findings {
             finding.is_accepted = self.covers(finding, earlier);
         }
+    }
+
+    /// Returns whether the owner chooses to leave its secrets unlocked.
+    pub(super) fn opts_out_of_locks(&self) -> bool {
+        self.risks.contains(&Risk::UnlockedKey)
     }
 
     fn may_concern_contracts(&self) -> bool {
@@ -125,9 +132,6 @@ impl Service {
             all.risks.extend(accepted.risks);
             all.causes.extend(accepted.causes);
         }
-        if all.causes.contains(KEYS_BEFORE_JOINING) {
-            all.causes.extend(survey.keys_before_joining());
-        }
         Ok(all)
     }
 
@@ -153,9 +157,10 @@ impl Service {
             accepted.risks.extend(risk.map(|risk| risk.name().to_owned()));
             accepted.causes.extend(finding.causes);
         }
-        if survey.is_projected && acceptance.risks.contains(&Risk::SoleDecryptor) {
-            accepted.risks.insert(Risk::SoleDecryptor.name().to_owned());
-            accepted.causes.insert(KEYS_BEFORE_JOINING.to_owned());
+        // Only a deposit has this finding.
+        if acceptance.opts_out_of_locks() {
+            accepted.risks.insert(Risk::UnlockedKey.name().to_owned());
+            accepted.causes.extend(Concern::UnlockedKey.cause());
         }
         Ok(accepted)
     }
@@ -165,8 +170,7 @@ impl Service {
         if *acceptance == Acceptance::default() {
             return Ok(());
         }
-        let mut survey = self.survey(self.custody().await?, Refusals::Report).await?;
-        survey.is_projected = survey.caller.as_ref().is_some_and(|caller| !caller.is_active());
+        let survey = self.survey(self.custody().await?, Refusals::Report).await?;
         let accepted = self.extend_accepted_risks(&survey, findings, acceptance).await?;
         self.update_gate_state(|state| state.accepted = Some(accepted))
     }
@@ -188,7 +192,7 @@ mod tests {
             (Concern::UnattestedProgram, true),
             (Concern::TransferableKey, true),
             (Concern::UnwitnessedRestarts, true),
-            (Concern::SoleDecryptor, false),
+            (Concern::UnlockedKey, false),
             (Concern::StaleKey, false),
             (Concern::CustomConstitution, false),
             (Concern::AutomaticApproval, false),
@@ -214,7 +218,7 @@ mod tests {
         let earlier = BTreeSet::from(["ada".to_owned()]);
         let covers = |causes: &[&str]| {
             let causes = causes.iter().map(|cause| (*cause).to_owned());
-            Acceptance::default().covers(&RiskFinding::caused_by(Concern::SoleDecryptor, "", causes), &earlier)
+            Acceptance::default().covers(&RiskFinding::caused_by(Concern::CustomConstitution, "", causes), &earlier)
         };
         assert!(covers(&["ada"]));
         assert!(!covers(&["ada", "cedar"]));

@@ -7,21 +7,17 @@ use serde_json::json;
 
 use super::{
     acceptance::{Acceptance, SignedFields},
-    consortium::registered_key,
-    recovery_key::{RecoveryKey, RecoveryKeyStatus},
+    recovery_key::{RecoveryKey, RecoveryKeyStatus, registered_key},
     risks::{check_recovery_key, failed_verification},
     state::{AcceptedRisks, Verification},
-    survey::{Refusals, Survey},
+    survey::Refusals,
 };
-use crate::{
-    ClientError, Hint, Member, MemberKeys, MemberRequest, RecoveryRole, Result, Service, protection::TrustedPrograms,
-};
+use crate::{ClientError, Hint, Member, MemberKeys, MemberRequest, Result, Service, protection::TrustedPrograms};
 
 /// What a member adds to an acknowledgement. By default, it confirms only the recovery key next to its signing key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Acknowledge {
     acceptance: Acceptance,
-    requires_all_shares: bool,
     recovery_key: Option<RecoveryKey>,
 }
 
@@ -30,12 +26,6 @@ impl Acknowledge {
     #[must_use]
     pub fn accept(self, acceptance: Acceptance) -> Self {
         Self { acceptance, ..self }
-    }
-
-    /// Requires that every recovery quorum includes this member, now and after later activations.
-    #[must_use]
-    pub fn require_all_shares(self, requires_all_shares: bool) -> Self {
-        Self { requires_all_shares, ..self }
     }
 
     /// Compares the registered recovery key with this key, instead of the [profile's](crate::Profile::recovery_key_file).
@@ -85,7 +75,7 @@ impl Service {
     ///
     /// # Errors
     /// [`ClientError::Blocked`] if the profile holds another recovery key, or would activate the member without a
-    /// passed verification, or if the service would not record that all shares are required.
+    /// passed verification.
     pub async fn acknowledge_confirming(&self, state_digest: &str, options: &Acknowledge) -> Result<Acknowledged> {
         self.check_not_activating().await?;
         let prepared = self.prepare_acknowledgement(options, false).await?;
@@ -99,7 +89,7 @@ impl Service {
     /// See [`Self::acknowledge_confirming`].
     pub async fn accept_risks(&self, acceptance: &Acceptance) -> Result<()> {
         if !self.is_active_member().await? {
-            let findings = self.custody_report(&TrustedPrograms::default(), false).await?.risks;
+            let findings = self.custody_report(&TrustedPrograms::default()).await?.risks;
             return self.accept_in_profile(&findings, acceptance).await;
         }
         let options = Acknowledge::default().accept(acceptance.clone());
@@ -132,7 +122,7 @@ impl Service {
             let id = self.connection().identity()?.id();
             let surveying = async { self.survey(self.custody().await?, Refusals::Report).await };
             let (survey, keys) = tokio::join!(surveying, self.members_keys());
-            let mut survey = survey?;
+            let survey = survey?;
             let is_joining = !survey.caller.as_ref().is_some_and(Member::is_active);
             if is_joining {
                 self.check_recovery_key_is_unshared(survey.caller.as_ref())?;
@@ -149,12 +139,8 @@ impl Service {
             };
             let key_finding = check_recovery_key(key);
             block(key_finding.as_slice())?;
-            if options.requires_all_shares {
-                block(check_all_shares(&survey, key).as_slice())?;
-            }
 
-            survey.project(key, options.requires_all_shares);
-            let mut warnings = survey.findings(None);
+            let mut warnings = survey.findings();
             let accepted = (self.extend_accepted_risks(&survey, &warnings, &options.acceptance)).await?;
             warnings.retain(|finding| !Acceptance::default().covers(finding, &accepted.causes));
             warnings.extend(key_finding);
@@ -162,7 +148,6 @@ impl Service {
             let mut fields = SignedFields::from_accepted(&accepted);
             let registered = survey.caller.as_ref().and_then(registered_key);
             fields.confirmation.recovery_key = registered.filter(|_| key == RecoveryKeyStatus::Confirmed);
-            fields.confirmation.require_all_shares = options.requires_all_shares;
             let lacks_spare = |keys: &MemberKeys| keys.member_id == id && keys.spare_key.is_none();
             let outcome = Acknowledged {
                 state_digest: String::new(),
@@ -215,23 +200,4 @@ fn check_verification(verification: Verification, is_verified: bool, acceptance:
         Verification::Unproven(Some(_)) => unproven(Concern::UnattestedProgram),
         Verification::Unproven(None) | Verification::Missing => Some(not_verified()),
     }
-}
-
-/// Checks that the service will honour the caller's choice that every recovery share is required.
-fn check_all_shares(survey: &Survey, key: RecoveryKeyStatus) -> Option<RiskFinding> {
-    let caller = survey.caller.as_ref()?;
-    let confirmation = survey.custody.confirmations.get(&caller.id);
-    let finding = |why: &str| {
-        RiskFinding::new(Concern::CannotRequireAllShares, format!("you cannot require all recovery shares: {why}"))
-    };
-    let why = if survey.custody.head().is_none() {
-        "the service has not reached format level 3. Ask the operator to upgrade all nodes"
-    } else if key == RecoveryKeyStatus::NoShare || caller.recovery_role == RecoveryRole::Owner {
-        "you are not a recovery participant. Ask to be added again with your NAME_enc_pubk.pem"
-    } else if caller.is_active() && !confirmation.is_some_and(|confirmation| confirmation.require_all_shares) {
-        return Some(finding("you are already active").then(Hint::RaiseThreshold));
-    } else {
-        return None;
-    };
-    Some(finding(why))
 }

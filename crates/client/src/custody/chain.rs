@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::custody::{CustodyChain, CustodyHead, CustodyPage, MemberConfirmation, PageEntry};
 
-use super::{consortium::registered_key, state::CHAIN_FILE};
+use super::{recovery_key::registered_key, state::CHAIN_FILE};
 use crate::{ClientError, Member, Profiles, Result, Service, pin::Fork};
 
 const WHAT: &str = "the custody chain";
@@ -22,8 +22,6 @@ pub struct Custody {
     pub confirmations: BTreeMap<String, MemberConfirmation>,
     /// Whether the recovery threshold follows the majority of the shares, because nobody has set it.
     pub threshold_follows: bool,
-    /// The IDs of the open proposals that were created before the latest epoch started.
-    pub earlier_proposals: Vec<String>,
 }
 
 impl Custody {
@@ -132,7 +130,6 @@ impl Service {
             if is_last || custody.chain.head().length >= page.head.length {
                 custody.confirmations = page.confirmations;
                 custody.threshold_follows = page.threshold_follows;
-                custody.earlier_proposals = page.earlier_proposals;
                 return Ok((custody, page.head));
             }
         }

@@ -7,9 +7,9 @@ use protocol::{
 };
 use serde_json::{Map, Value, json};
 
-use super::{copies, survey::Survey};
+use super::{Locking, survey::Survey};
 use crate::{
-    Contract, Hint, Member, Names, PolicyStatus, Proposal, ProposalState, Result, Service, protection::token_warning,
+    Contract, Hint, Member, PolicyStatus, Proposal, ProposalState, Result, Service, protection::token_warning,
 };
 
 /// A contract's state at the time of the check.
@@ -17,6 +17,9 @@ use crate::{
 pub(super) struct ContractCheck {
     pub(super) policy: Option<ReleasePolicy>,
     pub(super) findings: Vec<RiskFinding>,
+    pub(super) locking: Locking,
+    /// What the owner must know about `locking`, which concerns only secrets.
+    pub(super) lock_finding: Option<RiskFinding>,
 }
 
 /// The responses that concern one contract. A failure counts only if the check needs that response.
@@ -24,7 +27,10 @@ pub(super) struct ContractFacts {
     policy: ReleasePolicy,
     contract: Result<Contract>,
     has_voted_for_policy: Result<bool>,
-    is_countersigned: bool,
+    is_countersigner: bool,
+    /// Why this handle would not lock a secret under any contract, unless it must countersign.
+    lock_waiver: Option<&'static str>,
+    has_locks: Result<bool>,
 }
 
 impl Service {
@@ -66,8 +72,14 @@ impl Service {
         let Some(policy) = self.release_policy(id).await? else {
             return Ok(None);
         };
-        let (contract, has_voted_for_policy) = tokio::join!(self.contract(id), self.has_voted_for_policy(id));
-        Ok(Some(ContractFacts { is_countersigned: self.countersigns(id)?, policy, contract, has_voted_for_policy }))
+        let (contract, has_voted_for_policy, has_locks) =
+            tokio::join!(self.contract(id), self.has_voted_for_policy(id), self.has_format_level(protocol::LEVEL_9));
+        let lock_waiver = match self.countersigning_file().zip(self.calling_member()) {
+            None => Some("only a member's profile can lock one"),
+            Some(_) => self.safeguards().acceptance.opts_out_of_locks().then_some("you have chosen so"),
+        };
+        let is_countersigner = self.countersigns(id)?;
+        Ok(Some(ContractFacts { policy, contract, has_voted_for_policy, is_countersigner, lock_waiver, has_locks }))
     }
 
     /// Returns whether the caller has voted for every proposal that has shaped a contract's policy. Call this after
@@ -89,7 +101,8 @@ impl Service {
 
 impl ContractFacts {
     pub(super) fn check(facts: Option<Self>, survey: &Survey, id: &str) -> Result<ContractCheck> {
-        let Some(Self { policy, contract, has_voted_for_policy, is_countersigned }) = facts else {
+        let Some(Self { policy, contract, has_voted_for_policy, is_countersigner, lock_waiver, has_locks }) = facts
+        else {
             return Ok(ContractCheck::default());
         };
         let parties = policy.parties();
@@ -135,12 +148,19 @@ impl ContractFacts {
             );
             findings.push(RiskFinding::new(Concern::NoSay, text));
         }
-        if policy.accepted && !is_countersigned {
-            let terms = policy.terms.as_ref().map(Terms::from_json_lossy);
-            let names = Names::new(&survey.members);
-            findings.extend(copies::exposure(id, terms.as_ref(), survey.caller_id(), &names, is_virtual));
-        }
-        Ok(ContractCheck { policy: Some(policy), findings })
+        let terms = policy.terms.as_ref().map(Terms::from_json_lossy).unwrap_or_default();
+        let must_countersign = is_countersigner || terms.lists_countersigner(survey.caller_id());
+        let locking = match lock_waiver {
+            _ if is_virtual && !must_countersign => Locking::Pointless,
+            _ if !is_virtual && !has_locks? => Locking::Waived("a node has not been upgraded"),
+            _ if must_countersign => Locking::Required,
+            Some(why) => Locking::Waived(why),
+            None if !policy.accepted => Locking::Waived("the contract has not been accepted yet"),
+            None if !has_say => Locking::Waived("you are not a party"),
+            None => Locking::Required,
+        };
+        let lock_finding = locking.finding(id, !is_countersigner);
+        Ok(ContractCheck { policy: Some(policy), findings, locking, lock_finding })
     }
 }
 

@@ -5,7 +5,13 @@ use std::{collections::BTreeSet, fmt::Debug};
 use connection::finding::{Refusal, RiskFinding};
 use protocol::{consent::ReleasePolicy, custody::CustodyHead};
 
-use super::{chain::Custody, contract::ContractFacts, risks::preconditions, survey::Refusals};
+use super::{
+    Locking,
+    chain::Custody,
+    contract::{ContractCheck, ContractFacts},
+    risks::preconditions,
+    survey::Refusals,
+};
 use crate::{ClientError, CopyWatch, Result, Service, pin::Fork};
 
 /// Maximum number of times that the gate starts again because the responses do not all come from the same chain.
@@ -26,14 +32,21 @@ pub struct Clearance {
     head: Option<CustodyHead>,
     policy: Option<ReleasePolicy>,
     findings: Vec<RiskFinding>,
+    pub(crate) locking: Locking,
+    lock_finding: Option<RiskFinding>,
     /// What the accepted findings and the warnings mean for the guarantee.
-    pub(crate) broken: Vec<super::Condition>,
+    pub(crate) broken: Vec<super::Exposure>,
 }
 
 impl Clearance {
     /// Returns the custody chain that was checked, which the deposit must name.
     pub fn head(&self) -> Option<CustodyHead> {
         self.head
+    }
+
+    /// Returns whether a secret would be locked.
+    pub fn locks(&self) -> bool {
+        self.locking == Locking::Required
     }
 
     /// Returns the terms and policy that were checked, unless the node cannot tie deposits to them.
@@ -43,13 +56,26 @@ impl Clearance {
 }
 
 impl Service {
-    /// Checks who could obtain a secret, grant or sealed text that is about to be stored under a contract.
+    /// Checks who could obtain a sealed text or anything else that is about to be stored under a contract.
     ///
     /// # Errors
     /// [`ClientError::Blocked`] if a finding has not been accepted, or any error that prevents the check.
     pub async fn check_deposit(&self, contract: &str) -> Result<Clearance> {
+        self.clear(self.examine(Some(contract), Refusals::Fail).await?)
+    }
+
+    /// Like [`Self::check_deposit`], for a secret or a grant, which is locked if possible.
+    ///
+    /// # Errors
+    /// See [`Self::check_deposit`].
+    pub async fn check_secret_deposit(&self, contract: &str) -> Result<Clearance> {
         let mut clearance = self.examine(Some(contract), Refusals::Fail).await?;
-        clearance.broken = super::Condition::broken_by(&clearance.findings);
+        clearance.findings.extend(clearance.lock_finding.take());
+        self.clear(clearance)
+    }
+
+    fn clear(&self, mut clearance: Clearance) -> Result<Clearance> {
+        clearance.broken = super::Exposure::caused_by(&clearance.findings);
         self.refuse_or_warn(&mut clearance.findings)?;
         Ok(clearance)
     }
@@ -101,12 +127,15 @@ impl Service {
         };
         let (survey, facts) = tokio::join!(self.survey(custody, refusals), Box::pin(facts));
         let survey = survey?;
-        let mut findings = survey.findings(contract);
+        let mut findings = survey.findings();
         let checked = facts.and_then(|facts| ContractFacts::check(facts, &survey, contract.unwrap_or_default()));
-        let checked = refusals.apply(checked, "the contract", &mut findings)?;
+        let mut checked = refusals.apply(checked, "the contract", &mut findings)?;
         findings.extend(checked.findings);
-        self.safeguards().acceptance.mark(&mut findings, &self.accepted_risks(&survey)?.causes);
-        Ok(Clearance { head: survey.custody.head(), policy: checked.policy, findings, ..Clearance::default() })
+        let accepted = self.accepted_risks(&survey)?.causes;
+        self.safeguards().acceptance.mark(&mut findings, &accepted);
+        self.safeguards().acceptance.mark(checked.lock_finding.as_mut_slice(), &accepted);
+        let ContractCheck { policy, locking, lock_finding, .. } = checked;
+        Ok(Clearance { head: survey.custody.head(), policy, findings, locking, lock_finding, broken: Vec::new() })
     }
 
     /// Applies the gate's rule to findings about something other than a deposit. Only this handle's

@@ -3,10 +3,8 @@
 use protocol::custody::Epoch;
 use serde::Serialize;
 
-use crate::Names;
-
-/// Maximum number of quorums that one description lists.
-const MAX_LISTED: usize = 6;
+use super::{recovery_key::registered_key, survey::Survey};
+use crate::{Member, Names, RecoveryRole};
 
 /// The groups that can decrypt one ledger secret: any `threshold` of the participants, or any one owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -31,6 +29,25 @@ impl From<&Epoch> for Quorum {
 }
 
 impl Quorum {
+    /// Returns the quorum that the service will have once the invited member `caller` is active.
+    pub(super) fn after_activation(survey: &Survey, caller: &Member) -> Self {
+        let active = || survey.members.iter().filter(|member| member.is_active() || member.id == caller.id);
+        let ids = |role| {
+            let holders = active().filter(|member| member.recovery_role == role);
+            holders.map(|member| member.id.clone()).collect::<Vec<_>>()
+        };
+        let participants = ids(RecoveryRole::Participant);
+        let count = participants.len() as u64;
+        let confirmations = active().filter_map(|member| survey.custody.confirmations.get(&member.id));
+        let needs_all = registered_key(caller).is_some() && { confirmations }.any(|own| own.require_all_shares);
+        let least = match (needs_all, survey.custody.threshold_follows) {
+            (true, _) => count,
+            (_, true) => count / 2 + 1,
+            _ => 0,
+        };
+        Self { threshold: survey.recovery_threshold.max(least), participants, owners: ids(RecoveryRole::Owner) }
+    }
+
     pub(crate) fn describe(&self, names: &Names) -> String {
         let list = |ids: &[String]| ids.iter().map(|id| names.of(id)).collect::<Vec<_>>().join(", ");
         let participants = list(&self.participants);
@@ -47,39 +64,5 @@ impl Quorum {
         } else {
             groups.join(", or by ")
         }
-    }
-}
-
-/// The quorums of several possible memberships.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct QuorumList {
-    pub(super) quorums: Vec<Quorum>,
-    /// Whether there were too many memberships to examine them all.
-    pub(super) is_partial: bool,
-}
-
-impl QuorumList {
-    /// Returns the groups within `quorums` that can decrypt without `member`.
-    pub(super) fn without(member: &str, quorums: impl Iterator<Item = Quorum>) -> Self {
-        let mut list = Self::default();
-        for mut quorum in quorums {
-            quorum.participants.retain(|id| id != member);
-            quorum.owners.retain(|id| id != member);
-            let can_decrypt = quorum.participants.len() as u64 >= quorum.threshold.max(1) || !quorum.owners.is_empty();
-            if can_decrypt && !list.quorums.contains(&quorum) {
-                list.quorums.push(quorum);
-            }
-        }
-        list
-    }
-
-    /// Returns a phrase that can follow "decrypted by", or `None` if there is no quorum.
-    pub(crate) fn describe(&self, names: &Names) -> Option<String> {
-        let listed = self.quorums.iter().take(MAX_LISTED);
-        let mut groups: Vec<String> = listed.map(|quorum| quorum.describe(names)).collect();
-        if self.is_partial || self.quorums.len() > MAX_LISTED {
-            groups.push("groups that depend on pending invitations and proposals, which are too many to list".into());
-        }
-        (!groups.is_empty()).then(|| groups.join(", or by "))
     }
 }

@@ -14,7 +14,6 @@ use protocol::custody::{MemberConfirmation, recovery_key_digest};
 use serde::Serialize;
 use signer::KeyReference;
 
-use super::consortium::registered_key;
 use crate::{ClientError, Hint, Member, Profile, Profiles, Result, Service, key_files::read_key_file, passphrase_for};
 
 const WHAT: &str = "a private key for decrypting recovery shares";
@@ -43,6 +42,13 @@ pub enum RecoveryKeyStatus {
     Mismatch,
     /// The caller receives no recovery share.
     NoShare,
+}
+
+/// Returns the digest of the key to which a member's recovery share is encrypted, or `None` if it gets no share. A key
+/// that cannot be parsed has the empty digest, which nobody can confirm.
+pub(super) fn registered_key(member: &Member) -> Option<String> {
+    let digest = member.public_encryption_key.as_deref().and_then(protocol::custody::recovery_key_digest);
+    (member.recovery_role != crate::RecoveryRole::NonParticipant).then(|| digest.unwrap_or_default())
 }
 
 impl RecoveryKey {

@@ -8,15 +8,14 @@ use serde::Serialize;
 
 use super::{
     acceptance::Acceptance,
-    consortium::{PendingChange, SoleDecryptor},
     constitutions::is_released_constitution,
     keys::{KeyCustody, KeyHistory},
-    quorum::{Quorum, QuorumList},
+    quorum::Quorum,
     recovery_key::RecoveryKeyStatus,
     risks::check_recovery_key,
     survey::{Refusals, Survey},
 };
-use crate::{Result, Service, protection::TrustedPrograms};
+use crate::{Member, Result, Service, application::stale_keys, protection::TrustedPrograms};
 
 /// The custody of the caller's secrets. For an invited member, the report anticipates its activation.
 #[derive(Debug, Clone, Serialize)]
@@ -78,17 +77,8 @@ pub struct Quorums {
     /// The groups that will be able to decrypt once the caller is active, or `None` if it is not an invited member or
     /// the service keeps no chain.
     pub after_activation: Option<Quorum>,
-    /// The other members that could decrypt a new deposit alone.
-    pub sole_decryptors: Vec<SoleDecryptor>,
-    /// The IDs of the members whose recovery key is unconfirmed or registered twice.
-    pub unconfirmed_keys: Vec<String>,
-    /// The groups that can decrypt each of the caller's deposits.
+    /// The groups that can decrypt each of the caller's deposits that is not locked.
     pub deposits: Vec<DepositReaders>,
-    #[serde(skip)]
-    pub(crate) pending_change: PendingChange,
-    /// The groups that can decrypt without the calling member, now or as invited members become active.
-    #[serde(skip)]
-    pub(crate) without_caller: QuorumList,
 }
 
 /// The groups that can decrypt one of the caller's deposits.
@@ -118,40 +108,45 @@ type Reporting<'a> = std::pin::Pin<Box<dyn Future<Output = Result<CustodyReport>
 impl Service {
     /// Reports the custody of the caller's secrets, trusting `programs` in addition to the profile's. The future is boxed
     /// to limit the nesting depth of its callers' types.
-    pub(crate) fn custody_report<'a>(
-        &'a self,
-        programs: &'a TrustedPrograms,
-        requires_all_shares: bool,
-    ) -> Reporting<'a> {
+    pub(crate) fn custody_report<'a>(&'a self, programs: &'a TrustedPrograms) -> Reporting<'a> {
         Box::pin(async move {
-            let mut survey = self.survey_trusting(self.custody().await?, Refusals::Report, programs).await?;
+            let survey = self.survey_trusting(self.custody().await?, Refusals::Report, programs).await?;
             let mut key = RecoveryKeyStatus::NoShare;
             if let Some(caller) = &survey.caller {
                 let confirmation = survey.custody.confirmations.get(&caller.id);
                 key = self.recovery_key_status(caller, confirmation, None, false)?;
-                if !caller.is_active() {
-                    survey.project(key, requires_all_shares);
-                }
             }
-            let mut risks = survey.findings(None);
+            let mut risks = survey.findings();
             // This report is part of the next verification, which replaces the result of the last one.
             risks.retain(|finding| finding.concern != Concern::FailedVerification);
             let has_chain = survey.custody.head().is_some();
             risks.extend(check_recovery_key(key).filter(|_| has_chain || key == RecoveryKeyStatus::Mismatch));
             Acceptance::default().mark(&mut risks, &self.accepted_risks(&survey)?.causes);
-            let can_deposit = self.connection().has_token() || (survey.caller.is_some() && !survey.is_projected);
-            let deposits = if can_deposit && survey.is_open {
-                Refusals::Report.apply(self.deposit_readers(&survey).await, "your deposits", &mut risks)?
-            } else {
-                Vec::new()
+            let mut deposits = Vec::new();
+            let mut stale_keys = Vec::new();
+            if survey.is_open && (self.connection().has_token() || survey.caller.is_some()) {
+                let can_deposit = survey.caller.as_ref().is_none_or(Member::is_active);
+                let (readers, stale) = tokio::join!(
+                    async { if can_deposit { self.deposit_readers(&survey).await } else { Ok(Vec::new()) } },
+                    async { if has_chain { self.stale_keys().await } else { Ok(Vec::new()) } }
+                );
+                deposits = Refusals::Report.apply(readers, "your deposits", &mut risks)?;
+                stale_keys = Refusals::Report.apply(stale, "the service's keys", &mut risks)?;
+            }
+            risks.extend(stale_keys.iter().map(describe_stale_key));
+            let invited = survey.caller.as_ref().filter(|caller| has_chain && !caller.is_active());
+            let quorums = Quorums {
+                current: survey.custody.chain.current_epoch().map(Quorum::from),
+                after_activation: invited.map(|caller| Quorum::after_activation(&survey, caller)),
+                deposits,
             };
-            Ok(CustodyReport { quorums: quorums(&survey, deposits), custody: summarise(survey, key), risks })
+            Ok(CustodyReport { quorums, custody: summarise(survey, key, stale_keys), risks })
         })
     }
 
     async fn deposit_readers(&self, survey: &Survey) -> Result<Vec<DepositReaders>> {
         let mut all = Vec::new();
-        for deposit in self.deposits().await? {
+        for deposit in self.deposits().await?.into_iter().filter(|deposit| !deposit.locked) {
             let readers = survey.custody.chain.readers(deposit.seqno);
             let mut quorums: Vec<Quorum> = Vec::new();
             for quorum in readers.epochs.iter().map(|epoch| Quorum::from(*epoch)) {
@@ -180,22 +175,13 @@ impl Service {
     }
 }
 
-fn quorums(survey: &Survey, deposits: Vec<DepositReaders>) -> Quorums {
-    let has_chain = survey.custody.head().is_some();
-    let unconfirmed = survey.consortium.doubtful_keys().into_iter().map(str::to_owned);
-    let caller = survey.caller_id().filter(|_| has_chain);
-    Quorums {
-        current: survey.custody.chain.current_epoch().map(Quorum::from),
-        after_activation: (has_chain && survey.is_projected).then(|| Quorum::from(&survey.consortium.epoch())),
-        sole_decryptors: if has_chain { survey.sole_decryptors() } else { Vec::new() },
-        unconfirmed_keys: unconfirmed.collect(),
-        deposits,
-        pending_change: survey.consortium.pending_change(),
-        without_caller: caller.map(|id| survey.consortium.quorums_without(id)).unwrap_or_default(),
-    }
+fn describe_stale_key(key: &StaleKey) -> RiskFinding {
+    let (remedy, hint) = stale_keys::remedy(key);
+    let text = format!("{key} is stale: a group that is no longer a recovery quorum could read it. {remedy}");
+    RiskFinding::new(Concern::StaleKey, text).stating(hint)
 }
 
-fn summarise(survey: Survey, recovery_key: RecoveryKeyStatus) -> CustodySummary {
+fn summarise(survey: Survey, recovery_key: RecoveryKeyStatus, stale_keys: Vec<StaleKey>) -> CustodySummary {
     let chain = &survey.custody.chain;
     let record = |seqno, digest: &str| ConstitutionRecord {
         digest: digest.to_owned(),
@@ -215,7 +201,7 @@ fn summarise(survey: Survey, recovery_key: RecoveryKeyStatus) -> CustodySummary 
         service_key: survey.keys.custody(),
         keys: survey.keys,
         constitutions: unrecorded.chain(recorded).collect(),
-        stale_keys: survey.stale_keys,
+        stale_keys,
         recovery_key,
     }
 }

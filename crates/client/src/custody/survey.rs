@@ -5,16 +5,13 @@ use connection::{
     finding::{Concern, RiskFinding},
     witnesses::key_id,
 };
-use protocol::{custody::Epoch, stale_keys::StaleKey};
 
 use super::{
     cache::SetupVersion,
     chain::Custody,
-    consortium::{Consortium, SoleDecryptor},
     keys::KeyHistory,
-    recovery_key::RecoveryKeyStatus,
     state::GateState,
-    votes::{AUTOMATIC_CONSTITUTION, Outlook, Supported},
+    votes::{AUTOMATIC_CONSTITUTION, Supported, open_proposal_risks},
 };
 use crate::{
     ClientError, CopyWatch, Hint, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
@@ -39,12 +36,9 @@ pub(super) struct Survey {
     pub(super) members: Vec<Member>,
     /// The caller, unless it is a user or anonymous.
     pub(super) caller: Option<Member>,
-    pub(super) consortium: Consortium,
-    /// Whether `consortium` anticipates the caller's activation.
-    pub(super) is_projected: bool,
+    pub(super) recovery_threshold: u64,
     /// The digests of the constitutions that proposals have set, if the chain does not cover the whole history.
     pub(super) proposed_constitutions: Vec<String>,
-    pub(super) stale_keys: Vec<StaleKey>,
     pub(super) supported: Vec<Supported>,
     /// The findings about the nodes, the options and the open proposals for which the caller has voted, and about
     /// requests that the service refused.
@@ -84,37 +78,15 @@ impl Refusals {
 }
 
 /// Reports that `what` could not be checked.
-pub(crate) fn unchecked(what: &str, why: &ClientError) -> RiskFinding {
+fn unchecked(what: &str, why: &ClientError) -> RiskFinding {
     let why = why.to_string();
     let text = format!("{what} could not be checked: {}", why.trim_end_matches('.'));
     RiskFinding::new(Concern::Unchecked, text)
 }
 
 impl Survey {
-    /// Anticipates the caller's acknowledgement.
-    pub(super) fn project(&mut self, key: RecoveryKeyStatus, requires_all_shares: bool) {
-        if let Some(caller) = &self.caller {
-            let confirms_key = key == RecoveryKeyStatus::Confirmed;
-            (self.consortium).acknowledge(&caller.id, confirms_key, requires_all_shares);
-            self.is_projected = !caller.is_active();
-        }
-    }
-
     pub(super) fn caller_id(&self) -> Option<&str> {
         self.caller.as_ref().map(|caller| caller.id.as_str())
-    }
-
-    pub(super) fn sole_decryptors(&self) -> Vec<SoleDecryptor> {
-        let recorded = self.custody.chain.current_epoch().filter(|_| !self.is_projected);
-        self.consortium.sole_decryptors(self.caller_id(), recorded)
-    }
-
-    /// Returns the sequence number at which the caller first received a share.
-    pub(super) fn joined_at(&self) -> Option<u64> {
-        let id = self.caller_id()?;
-        let has_caller = |epoch: &Epoch| epoch.holders.iter().any(|holder| holder.member == id);
-        let first = self.custody.chain.epochs().find(|(_, epoch)| has_caller(epoch));
-        first.map(|(seqno, _)| seqno)
     }
 }
 
@@ -150,10 +122,9 @@ impl Service {
             node: self.connection().peer().map(|certificate| certificate.id()),
         };
         let cached = self.gate_cache().setup.clone().filter(|(cached, _)| *cached == version);
-        let is_authenticated = self.calling_member().is_some() || self.connection().has_token();
         let unrecorded = if custody.chain.is_complete() { &[][..] } else { &accepted };
         // These requests do not wait for the service's status. A response that does not apply to it is ignored.
-        let (info, members, setup, stale_keys, decisions, supported) = tokio::join!(
+        let (info, members, setup, decisions, supported) = tokio::join!(
             self.service_info(),
             self.members(),
             Box::pin(async {
@@ -162,12 +133,6 @@ impl Service {
                     None => Setup::Read(Box::new(self.read_setup(&trusted).await)),
                 }
             }),
-            async {
-                match is_authenticated && custody.head().is_some() {
-                    true => self.stale_keys().await,
-                    false => Ok(Vec::new()),
-                }
-            },
             self.decisions(unrecorded),
             Box::pin(async {
                 match self.calling_member().filter(|_| custody.head().is_some()) {
@@ -183,38 +148,17 @@ impl Service {
             Setup::Checked(findings) => findings,
             Setup::Read(facts) => self.check_setup(*facts, version, is_open, refusals)?,
         };
-        let stale_keys = match is_open {
-            true => refusals.apply(stale_keys, "the service's keys", &mut setup)?,
-            false => Vec::new(),
-        };
         let decisions = decisions?;
         let caller = members.iter().find(|member| Some(member.id.as_str()) == self.calling_member());
-        let consortium = Consortium::new(
-            &members,
-            &custody.confirmations,
-            info.configuration.recovery_threshold,
-            custody.threshold_follows,
-            custody.chain.is_strict(),
-        );
         let supported = refusals.apply(caller.map_or(Ok(Vec::new()), |_| supported), "your votes", &mut setup)?;
-        if let Some(caller) = caller.filter(|_| custody.head().is_some()) {
-            setup.extend(self.open_proposal_risks(&Outlook {
-                me: &caller.id,
-                custody: &custody,
-                members: &members,
-                consortium: &consortium,
-                supported: &supported,
-            })?);
-        }
+        setup.extend(open_proposal_risks(&supported, &custody.chain));
         Ok(Survey {
             state,
             keys: KeyHistory::verify(&custody.chain, &key_id(self.connection().service())?, &trusted),
             is_open,
             caller: caller.cloned(),
-            consortium,
-            is_projected: false,
+            recovery_threshold: info.configuration.recovery_threshold,
             proposed_constitutions: decisions.into_iter().flat_map(|made| made.constitutions).collect(),
-            stale_keys,
             supported,
             setup,
             members,

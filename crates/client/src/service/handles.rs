@@ -12,7 +12,6 @@ use crate::{
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Safeguards {
     pub(crate) read_at: Option<Precondition>,
-    pub(crate) countersigns: bool,
     pub(crate) acceptance: Acceptance,
     pub(crate) risk_owner: Option<Arc<dyn RiskOwner>>,
 }
@@ -23,13 +22,6 @@ impl Service {
     #[must_use]
     pub fn unchanged_since(&self, read_at: impl Into<Option<Precondition>>) -> Self {
         self.with_safeguards(Safeguards { read_at: read_at.into(), ..self.safeguards.clone() })
-    }
-
-    /// Returns a handle whose secrets make this profile a countersigner of their contract, if `countersigns`. The
-    /// profile's later deposits under the contract require the same without being asked.
-    #[must_use]
-    pub fn countersigning(&self, countersigns: bool) -> Self {
-        self.with_safeguards(Safeguards { countersigns, ..self.safeguards.clone() })
     }
 
     /// Returns a handle whose deposits and votes pass the gate with these risks accepted.

@@ -37,6 +37,9 @@ pub struct CustodyPage {
     pub head: CustodyHead,
     /// The entries from the requested number onwards. If they end before the head, request the next page.
     pub entries: Vec<PageEntry>,
+    /// The numbers of the page's entries that record a constitution, for callers from whom the records are withheld.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constitutions: Vec<u64>,
     /// The members' confirmations by member ID. Empty if the records are withheld.
     #[serde(default)]
     pub confirmations: BTreeMap<String, MemberConfirmation>,

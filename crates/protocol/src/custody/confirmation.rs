@@ -15,7 +15,7 @@ pub struct Confirmation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_key: Option<String>,
     /// Whether every recovery quorum must include this member. It can first be set when the member becomes active, and
-    /// then lasts until the member leaves.
+    /// then lasts until the member leaves. Only clients before version 0.5 set it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub require_all_shares: bool,
     /// The [names](Risk::name) of the risks that the member accepts for its deposits. Only clients interpret them.
@@ -67,8 +67,8 @@ pub enum Risk {
     UnprovenCustody,
     /// The service admits, or has admitted, machines whose evidence can be forged (D114, D156).
     ForgeableEvidence,
-    /// One other member can decrypt the deposit, or has been able to read a key that protects it.
-    SoleDecryptor,
+    /// The deposit is not locked, so a majority of the members or a hidden copy can obtain it (D243).
+    UnlockedKey,
     /// The service has had rules other than those that ship with cgs.
     CustomRules,
     /// The contract or its policy was decided without the owner.
@@ -86,7 +86,7 @@ impl Risk {
         Self::UnattestedProgram,
         Self::UnprovenCustody,
         Self::ForgeableEvidence,
-        Self::SoleDecryptor,
+        Self::UnlockedKey,
         Self::CustomRules,
         Self::ExistingContract,
         Self::UnrestrictedVerifier,
@@ -100,7 +100,7 @@ impl Risk {
             Self::UnattestedProgram => "unattested-program",
             Self::UnprovenCustody => "unproven-custody",
             Self::ForgeableEvidence => "forgeable-evidence",
-            Self::SoleDecryptor => "sole-decryptor",
+            Self::UnlockedKey => "unlocked-key",
             Self::CustomRules => "custom-rules",
             Self::ExistingContract => "existing-contract",
             Self::UnrestrictedVerifier => "unrestricted-verifier",

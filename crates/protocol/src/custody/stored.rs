@@ -78,6 +78,15 @@ pub fn is_current_but_for_terms(tx: &mut Tx, mut head: CustodyHead) -> Result<bo
     Ok(head == last)
 }
 
+/// Returns whether the chain contains `head`, and has recorded no constitution since.
+pub fn has_same_constitution_since(tx: &mut Tx, mut head: CustodyHead) -> Result<bool, CustodyError> {
+    let last = tip(tx)?.head;
+    while head.length < last.length && !matches!(entry(tx, head.length)?, CustodyEvent::Constitution { .. }) {
+        head = page_entry(tx, head.length)?.link(&head)?;
+    }
+    Ok(head == last)
+}
+
 /// Returns whether the service is strict (D63). Only a strict service has origins, and a handover records one.
 pub fn is_strict(tx: &mut Tx) -> Result<bool, CustodyError> {
     if !tx.is_empty(ORIGINS) {
@@ -161,9 +170,14 @@ fn append_text(tx: &mut Tx, record: &CustodyRecord, text: String) -> Result<(), 
 pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage, CustodyError> {
     let head = tip(tx)?.head;
     let entries = (from..head.length).take(PAGE_ENTRIES);
+    let mut constitutions = Vec::new();
+    for number in entries.clone() {
+        constitutions.extend(matches!(entry(tx, number)?, CustodyEvent::Constitution { .. }).then_some(number));
+    }
     Ok(CustodyPage {
         head,
         entries: entries.map(|number| page_entry(tx, number)).collect::<Result<_, _>>()?,
+        constitutions,
         confirmations: BTreeMap::new(),
         threshold_follows: false,
         earlier_proposals: Vec::new(),

@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use protocol::api::CleanRoomEvidence;
 use serde_json::Value;
 
+use crate::countersigning::unlocking::SentKey;
+
 /// Maximum total size of the evidence whose verification results are cached, in bytes. Evidence is about 20 KiB, and
 /// its verification result is smaller.
 const MAX_EVIDENCE_BYTES: usize = 32 << 20;
@@ -25,6 +27,9 @@ const MAX_CACHED_STATEMENTS: usize = 256;
 
 /// Maximum number of pod sessions whose tokens are cached.
 const MAX_SESSIONS: usize = 8192;
+
+/// Maximum number of lock keys that wait for their clean rooms. An owner is asked again for one that was evicted.
+const MAX_LOCK_KEYS: usize = 8192;
 
 /// A verified statement, or the check that failed.
 pub(super) type StatementOutcome = Result<Arc<VerifiedStatement>, Rejection>;
@@ -48,6 +53,8 @@ pub struct Caches {
     /// Pod tokens, keyed by session ID, for clients that present only the session cookie. Only the primary that issued
     /// a token has it cached, so after a failover these clients get a 401 response and attest again.
     pub(crate) sessions: Cache<String, String>,
+    /// Owners' lock keys by ticket, until they are delivered.
+    pub(crate) lock_keys: Cache<String, SentKey>,
 }
 
 impl Default for Caches {
@@ -58,6 +65,7 @@ impl Default for Caches {
             statements: Cache::new(MAX_CACHED_STATEMENTS),
             signing_keys: SigningKeyCache::default(),
             sessions: Cache::new(MAX_SESSIONS),
+            lock_keys: Cache::new(MAX_LOCK_KEYS),
         }
     }
 }
@@ -106,6 +114,12 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
     /// Caches `value`, counting `size` against the cache's limit.
     pub(crate) fn insert(&self, key: K, value: V, size: usize) {
         self.generations.lock().insert(key, Entry { value, size }, self.limit);
+    }
+
+    pub(crate) fn remove(&self, key: &K) {
+        let mut generations = self.generations.lock();
+        generations.old.remove(key);
+        generations.young_size -= generations.young.remove(key).map_or(0, |entry| entry.size);
     }
 }
 

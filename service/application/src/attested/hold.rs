@@ -7,15 +7,22 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Output, Result, Table};
 use kv::{Tx, TxId};
-use protocol::countersigning::{COUNTERSIGNERS, Link};
+use protocol::{
+    countersigning::{COUNTERSIGNERS, Link, Position},
+    custody,
+    locks::{LockKey, LockedTicket},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{AdmittedRequest, AttestedContext};
 use crate::{
-    countersigning::chain::Chain,
+    countersigning::{
+        chain::{Chain, awaiting_owners},
+        unlocking::SentKey,
+    },
     format_level::has_level,
-    terms,
+    results, secrets, terms,
     uptime::{LEVEL, MAX_SKEW},
 };
 
@@ -31,6 +38,9 @@ const TICKET_LIFETIME: u64 = 300_000;
 /// After a request has waited for this many milliseconds, new requests are refused without being counted.
 const OFFLINE_AFTER: u64 = 5_000;
 
+/// Minimum time between two links that ask an owner for the same lock key, in milliseconds.
+const RENEWAL_PAUSE: u64 = 1_000;
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Ticket {
     /// The count of the link for which the request waits, or `None` if the ticket is void and needs a new link.
@@ -41,6 +51,23 @@ struct Ticket {
     item: String,
     /// The transaction with the record, unless that is the one which wrote this ticket.
     recorded: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lock: Option<TicketLock>,
+}
+
+/// The lock on a requested secret.
+#[derive(Debug, Serialize, Deserialize)]
+struct TicketLock {
+    /// The countersigner that holds the key.
+    signer: String,
+    id: String,
+}
+
+/// The lock key that an owner has sent for one request.
+#[derive(Debug)]
+pub(crate) struct TicketKey {
+    pub(crate) ticket: String,
+    pub(crate) key: LockKey,
 }
 
 /// When the contents of a response are valid.
@@ -61,13 +88,14 @@ pub(crate) enum Hold {
     /// The request has been recorded, but must wait again. The transaction must be committed.
     Renewed(ApiError),
     /// The request has been countersigned, and must now be answered without another record.
-    Signed { recorded: TxId, item: String },
+    Signed { recorded: TxId, item: String, key: Option<TicketKey> },
 }
 
 #[derive(Debug)]
 pub(crate) struct NewHold {
     chain: Chain,
     key: String,
+    lock: Option<TicketLock>,
 }
 
 impl Hold {
@@ -82,10 +110,30 @@ impl Hold {
         identity: &Value,
         validity: Validity,
     ) -> Result<Self> {
+        Self::take_locked(tx, context, request, (identity, validity), None)
+    }
+
+    /// Like [`Self::take`], for a request that needs the key of `lock`, which is the ID of a secret and that of its lock. If
+    /// the key is not in memory, as after an election, a new link asks the owner again, without another count.
+    ///
+    /// # Errors
+    /// Also 403 `PolicyNotApproved` if the owner's profile no longer has the key.
+    pub(crate) fn take_locked(
+        tx: &mut Tx,
+        context: &AttestedContext,
+        request: &AdmittedRequest,
+        (identity, validity): (&Value, Validity),
+        lock: Option<(&str, &str)>,
+    ) -> Result<Self> {
         let Some(chain) = Chain::read(tx, request.contract())? else {
-            return Ok(Self::Free);
+            return lock.map_or(Ok(Self::Free), |(secret, _)| Err(secrets::lost_lock(secret)));
         };
-        let hold = NewHold::new(chain, request, identity);
+        let mut hold = NewHold::new(chain, request, identity);
+        if let Some((secret, id)) = lock {
+            let owner = hold.chain.current_id(tx, secrets::grants::owner_of(secret))?;
+            let signer = hold.chain.signer_id(tx, &owner)?.ok_or_else(|| secrets::lost_lock(secret))?;
+            hold.lock = Some(TicketLock { signer, id: id.to_owned() });
+        }
         let table = tickets(&hold.chain);
         let now = date(tx, &hold.chain, context.now())?;
         let Some(ticket) = table.get(tx, &hold.key)? else {
@@ -102,8 +150,24 @@ impl Hold {
         {
             return hold.issue(tx, context, ticket.item, recorded).map(Self::Renewed);
         }
+        let mut key = None;
+        if let Some(((secret, _), own)) = lock.zip(hold.lock.as_ref()) {
+            let keys = &context.caches().lock_keys;
+            let is_valid = |sent: &SentKey| custody::has_same_constitution_since(tx, sent.custody) == Ok(true);
+            match keys.get(&hold.key).filter(is_valid).map(|sent| sent.key) {
+                Some(Some(sent)) => key = Some(TicketKey { ticket: hold.key.clone(), key: sent }),
+                Some(None) => {
+                    keys.remove(&hold.key);
+                    return Err(secrets::lost_lock(secret));
+                }
+                None if now.abs_diff(ticket.since) < RENEWAL_PAUSE => {
+                    return Err(awaiting_owners([&own.signer].into_iter()));
+                }
+                None => return hold.issue(tx, context, ticket.item, recorded).map(Self::Renewed),
+            }
+        }
         table.remove(tx, &hold.key);
-        Ok(Self::Signed { recorded: recorded.unwrap_or_default(), item: ticket.item })
+        Ok(Self::Signed { recorded: recorded.unwrap_or_default(), item: ticket.item, key })
     }
 
     /// Returns the item ID in the record of a request that is being withheld, for an item whose ID is random.
@@ -119,7 +183,7 @@ impl Hold {
 impl NewHold {
     fn new(chain: Chain, request: &AdmittedRequest, identity: &Value) -> Self {
         let identity = json!([request.contract(), request.key_digest(), identity]).to_string();
-        Self { chain, key: crypto::sha256_hex(identity) }
+        Self { chain, key: crypto::sha256_hex(identity), lock: None }
     }
 
     /// Adds the link and the ticket to the transaction that records `item`, and returns the response.
@@ -147,9 +211,14 @@ impl NewHold {
         let since = date(tx, &self.chain, context.now())?;
         let link = Link { held_since: Some(since), ..Link::default() };
         let event = unique_event(tx, context);
-        let count = self.chain.append_disclosure(tx, &*event, link)?;
-        let ticket =
-            Ticket { count: Some(count), since, item, recorded: recorded.map(|recorded| recorded.to_string()) };
+        let count = self.chain.append_disclosure(tx, &*event, link)?.count;
+        let ticket = Ticket {
+            count: Some(count),
+            since,
+            item,
+            recorded: recorded.map(|recorded| recorded.to_string()),
+            lock: self.lock,
+        };
         tickets(&self.chain).put(tx, &self.key, &ticket);
         Ok(self.chain.awaiting(count))
     }
@@ -171,6 +240,20 @@ fn waiting_tickets(tx: &mut Tx, chain: &Chain) -> Result<Vec<(String, Ticket)>> 
     let mut all: Vec<(String, Ticket)> = if signed < chain.length() { tickets(chain).all(tx)? } else { Vec::new() };
     all.retain(|(_, ticket)| ticket.count > Some(signed));
     Ok(all)
+}
+
+/// Lists the requests that need a countersigner's lock keys, among the links that it has not signed.
+pub(crate) fn locked_tickets(tx: &mut Tx, chain: &Chain, signer: &str) -> Result<Vec<LockedTicket>> {
+    let signed = Some(chain.signed_by(signer));
+    let own = waiting_tickets(tx, chain)?.into_iter().filter_map(|(ticket, Ticket { count, lock, .. })| {
+        lock.filter(|lock| lock.signer == signer && count > signed).map(|lock| LockedTicket { ticket, lock: lock.id })
+    });
+    Ok(own.collect())
+}
+
+/// Returns the countersigner whose lock key a ticket needs.
+pub(crate) fn lock_holder(tx: &mut Tx, chain: &Chain, ticket: &str) -> Result<Option<String>> {
+    Ok(tickets(chain).get(tx, ticket)?.and_then(|ticket| ticket.lock).map(|lock| lock.signer))
 }
 
 /// Returns the time at which limits are evaluated, in milliseconds. A party can advance it, as well as the host.
@@ -223,24 +306,31 @@ pub(crate) fn unique_event(tx: &Tx, context: &AttestedContext) -> crypto::Zeroiz
 ///
 /// # Errors
 /// 503 `AwaitingOwner` if too many links are unsigned.
-pub(crate) fn withhold_result(tx: &mut Tx, context: &AttestedContext, contract: &str, id: &str) -> Result {
+pub(crate) fn withhold_result(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    contract: &str,
+    id: &str,
+) -> Result<Option<Position>> {
     let Some(mut chain) = Chain::read(tx, contract)? else {
-        return Ok(());
+        return Ok(None);
     };
     let link = Link { result: Some(vec![contract.to_owned(), id.to_owned()]), ..Link::default() };
     let event = unique_event(tx, context);
-    chain.append_disclosure(tx, &*event, link).map(drop)
+    chain.append_disclosure(tx, &*event, link).map(Some)
 }
 
-/// Returns the 503 `AwaitingOwner` error if a countersigner has not signed the link that stored a result.
+/// Returns the 503 `AwaitingOwner` error if a countersigner has not signed the link that stored a result, or has not
+/// unlocked the result.
 pub(crate) fn result_obstacle(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<ApiError>> {
+    let locked = results::lock::obstacle(tx, contract, id)?;
     let Some(chain) = Chain::read(tx, contract)? else {
-        return Ok(None);
+        return Ok(locked);
     };
     let unsigned = chain.links_from(tx, chain.signed_by_all() + 1)?;
     let mut own = unsigned.iter().rev();
     let link = own.find(|link| link.result.as_ref().is_some_and(|result| *result == [contract, id]));
-    Ok(link.map(|link| chain.awaiting(link.position.count)))
+    Ok(link.map(|link| chain.awaiting(link.position.count)).or(locked))
 }
 
 /// Returns the item's ID and the record's transaction ID for each request that has not been answered.

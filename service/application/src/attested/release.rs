@@ -25,7 +25,7 @@ use crate::{
     option_status::require_consent,
     records::{CHARGES, RELEASES, add_some, invalid},
     result_record::RecordedStep,
-    secrets,
+    secrets::{self, SecretValue},
     software::ProvenSoftware,
     terms::{self, CountedRelease, LimitedKind, Lineage, Moment},
 };
@@ -108,6 +108,8 @@ pub struct PendingRelease {
     make: PayloadFn,
     recipient: ResponseKey,
     content_key: Zeroizing<[u8; 32]>,
+    /// Whether the data comes from a locked secret, which the response then says.
+    is_locked: bool,
 }
 
 impl<T> AttestedOutput<T> {
@@ -230,7 +232,7 @@ fn with_attestation_fields(mut record: Map<String, Value>, request: &AdmittedReq
 impl PendingRelease {
     fn new(context: &AttestedContext, request: &AdmittedRequest, make: PayloadFn) -> Result<Self> {
         let recipient = request.recipient()?;
-        Ok(Self { make, recipient, content_key: context.random("key of a wrapped answer") })
+        Ok(Self { make, recipient, content_key: context.random("key of a wrapped answer"), is_locked: false })
     }
 
     /// Produces the data and wraps it, either for the clean room's key (as `{value}`) or for a pod's session key. This
@@ -245,7 +247,9 @@ impl PendingRelease {
         match &self.recipient {
             ResponseKey::CleanRoom(key) => {
                 let wrapped = wrap::wrap_for(key, &self.content_key, &bytes).map_err(failed)?;
-                Ok(Body::Json(format!("{{\"value\":\"{}\"}}", STANDARD.encode(wrapped))))
+                let mut body = Map::from_iter([("value".to_owned(), STANDARD.encode(wrapped).into())]);
+                add_some(&mut body, "locked", self.is_locked.then_some(true));
+                Ok(Body::Json(Value::Object(body).to_string()))
             }
             ResponseKey::Pod(key) => key.encrypt(&bytes).map(Body::Json).map_err(failed),
         }
@@ -265,19 +269,20 @@ pub(crate) fn release(
     item: ReleasedItem<'_>,
     make: impl FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
 ) -> AttestedResult {
-    release_with_transaction(tx, context, request, item, |_| make())
+    release_secret(tx, context, request, (item, SecretValue::default()), |_, _| make())
 }
 
-/// Like [`release`], but passes `make` the ID of the transaction that recorded the release.
+/// Like [`release`], but passes `make` the ID of the transaction that recorded the release, and the secret's value.
+/// A locked value waits for its owner's key.
 ///
 /// # Errors
 /// See [`release`].
-pub(crate) fn release_with_transaction(
+pub(crate) fn release_secret(
     tx: &mut Tx,
     context: &AttestedContext,
     request: &AdmittedRequest,
-    item: ReleasedItem<'_>,
-    make: impl FnOnce(TxId) -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
+    (item, value): (ReleasedItem<'_>, SecretValue),
+    make: impl FnOnce(TxId, &str) -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
 ) -> AttestedResult {
     let lineage = require_consent(tx, request.contract(), context.now())?;
     // Documents are public, and `secrets::find` has checked a secret's owner. Anything else could involve a leaver's data.
@@ -287,7 +292,10 @@ pub(crate) fn release_with_transaction(
     // A result's key reveals nothing to the clean room, and the result itself waits for the countersigners.
     let hold = match item.kind {
         RESULT_KEY => Hold::Free,
-        _ => Hold::take(tx, context, request, &item.identity(), item.validity())?,
+        _ => {
+            let lock = value.lock().map(|lock| (item.id, lock));
+            Hold::take_locked(tx, context, request, (&item.identity(), item.validity()), lock)?
+        }
     };
     let withhold = |why| AttestedOutput::from(Output::empty()).withheld(why);
     if matches!(hold, Hold::New(_) | Hold::Renewed(_)) {
@@ -310,14 +318,18 @@ pub(crate) fn release_with_transaction(
             Some(hold)
         }
         Hold::Renewed(why) => return Ok(withhold(why)),
-        Hold::Signed { recorded, .. } => {
-            return Ok(AttestedOutput {
-                release: Some(PendingRelease::new(context, request, Box::new(move |_| make(recorded)))?),
-                ..Output::empty().into()
+        Hold::Signed { recorded, key, .. } => {
+            let caches = context.caches().clone();
+            let is_locked = key.is_some();
+            let make = Box::new(move |_| {
+                key.iter().for_each(|sent| caches.lock_keys.remove(&sent.ticket));
+                make(recorded, &value.open(key.as_ref().map(|sent| &sent.key))?)
             });
+            let release = PendingRelease { is_locked, ..PendingRelease::new(context, request, make)? };
+            return Ok(AttestedOutput { release: Some(release), ..Output::empty().into() });
         }
     };
-    let release = PendingRelease::new(context, request, Box::new(make))?;
+    let release = PendingRelease::new(context, request, Box::new(|recorded| make(recorded, &value.open(None)?)))?;
     let record = count(tx, context, request, &lineage, item)?;
     if lineage.in_force.terms.results.is_some() && has_level(tx, protocol::LEVEL_9) {
         let contract = request.contract();
@@ -404,6 +416,7 @@ pub(crate) fn release_result(
             make: Box::new(|_| make()),
             recipient: ResponseKey::CleanRoom(recipient_key),
             content_key,
+            is_locked: false,
         }),
         withheld: None,
     })

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     attested::hold::result_obstacle,
-    format_level::require_level,
+    format_level::{has_level, require_level},
     records::{self, CHARGES, JsonFields as _, RELEASES, RESULT_STEPS},
 };
 
@@ -112,6 +112,10 @@ fn check_chain(tx: &mut Tx, contract: &str, writes: &WriteSet, spare_key: SpareK
             let request = countersigner.request;
             chain.add_countersigner(tx, &member, Countersigner { public_key, request });
         }
+    }
+    // A countersigner's first key for results writes the record unchanged.
+    if writes.get(COUNTERSIGNERS, contract.as_bytes()).is_some() && has_level(tx, protocol::LEVEL_9) {
+        chain.write_countersigners(tx);
     }
     let links = links(contract);
     let mut length = chain.length();

@@ -92,11 +92,15 @@ impl Chain {
 
     pub(crate) fn add_countersigner(&mut self, tx: &mut Tx, member: &str, countersigner: Countersigner) {
         self.countersigners.insert(member.to_owned(), countersigner);
-        SIGNERS.put(tx, &self.contract, &self.countersigners);
+        self.write_countersigners(tx);
     }
 
     pub(super) fn remove_countersigner(&mut self, tx: &mut Tx, member: &str) {
         self.countersigners.remove(member);
+        self.write_countersigners(tx);
+    }
+
+    pub(super) fn write_countersigners(&self, tx: &mut Tx) {
         SIGNERS.put(tx, &self.contract, &self.countersigners);
     }
 
@@ -119,15 +123,15 @@ impl Chain {
         Ok(id)
     }
 
-    /// Appends the link for a disclosure, and returns its count.
+    /// Appends the link for a disclosure, and returns its position.
     ///
     /// # Errors
     /// 503 `AwaitingOwner` if too many links are unsigned.
-    pub(crate) fn append_disclosure(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<u64> {
+    pub(crate) fn append_disclosure(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<Position> {
         if self.length.saturating_sub(self.signed_by_all()) >= MAX_UNSIGNED_LINKS {
             return Err(self.awaiting(self.length));
         }
-        Ok(self.append(tx, event, link)?.count)
+        self.append(tx, event, link)
     }
 
     pub(crate) fn append(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<Position> {
@@ -143,7 +147,7 @@ impl Chain {
     ///
     /// # Errors
     /// 409 `CheckpointInvalid`
-    pub(crate) fn record(mut self, tx: &mut Tx, checkpoint: Checkpoint) -> Result {
+    pub(crate) fn record(&mut self, tx: &mut Tx, checkpoint: Checkpoint) -> Result {
         let refused = |why| ApiError::new(409, codes::CHECKPOINT_INVALID, format!("The checkpoint {why}."));
         let mut signers = self.countersigners.iter();
         let signer = signers.find(|(member, signer)| {
@@ -174,19 +178,23 @@ impl Chain {
 
     /// Returns the 503 `AwaitingOwner` error, with the countersigners that have not signed the link with this count.
     pub(crate) fn awaiting(&self, count: u64) -> ApiError {
-        let late = self.countersigners.keys().filter(|member| self.signed_by(member) < count);
-        let late: Vec<String> = late.map(|member| format!("m[{member}]")).collect();
-        let message = format!(
-            "The request waits for the countersignature of {}. That owner's profile countersigns while its agent or \
-             web UI runs, or when the owner reviews its inbox. Repeat the request, which is not counted again.",
-            late.join(" and ")
-        );
-        ApiError::new(503, codes::AWAITING_OWNER, message).with_header("retry-after", "1")
+        awaiting_owners(self.countersigners.keys().filter(|member| self.signed_by(member) < count))
     }
 
     pub(crate) fn link(&self, tx: &mut Tx, count: u64) -> Result<Option<Link>> {
         links(&self.contract).get(tx, &count.to_string())
     }
+}
+
+/// Returns the 503 `AwaitingOwner` error for a request that waits for these countersigners.
+pub(crate) fn awaiting_owners<'a>(late: impl Iterator<Item = &'a String>) -> ApiError {
+    let late: Vec<String> = late.map(|member| format!("m[{member}]")).collect();
+    let message = format!(
+        "The request waits for the countersignature of {}, whose machine must be online. Repeat the request, which is \
+         not counted again.",
+        late.join(" and ")
+    );
+    ApiError::new(503, codes::AWAITING_OWNER, message).with_header("retry-after", "1")
 }
 
 /// Returns the table that maps each count in a contract's chain to its link.

@@ -10,24 +10,28 @@ use handler::{ApiError, Output, Request, Result, Table};
 use kv::Tx;
 use protocol::{
     codes,
-    countersigning::{LAST_LINK_LEVEL, LAST_LINKS, LastLink, Link, Successor, is_signature},
+    countersigning::{LAST_LINK_LEVEL, LAST_LINKS, LastLink, Link, MAX_SUCCESSOR_BYTES, Successor, is_signature},
 };
 
-use super::chain::Chain;
+use super::{chain::Chain, unlocking};
 use crate::{
-    format_level::require_level, principal::owner_of, secrets, signed_consent::service_key, terms, withdrawals::Grant,
+    format_level::{has_level, require_level},
+    principal::owner_of,
+    results,
+    run_consent::Removals,
+    secrets,
+    signed_consent::service_key,
+    terms,
+    withdrawals::Grant,
 };
 
 pub(super) const LINKS: Table<BTreeMap<String, LastLink>> = Table::plain(LAST_LINKS);
-
-/// Maximum size of a successor's key and state, in bytes.
-const MAX_SUCCESSOR_BYTES: usize = 256 << 10;
 
 /// Returns a member's current spare key, which only governance can determine.
 pub type SpareKey = fn(&mut Tx, &str) -> Option<String>;
 
 /// `POST /app/contracts/{contractId}/lastlinks`: replaces a countersigner's key, or removes the countersigner and deletes
-/// its secrets. The signature is the only credential, so that a former member can leave too. A repetition has no effect.
+/// its secrets. The successor of a lost profile removes them too. The signature is the only credential, so that a former member can leave too. A repetition has no effect.
 ///
 /// # Errors
 /// 400 `InvalidInput` or `UpgradeIncomplete`; 409 `CheckpointInvalid`.
@@ -38,16 +42,33 @@ pub fn post_last_link(tx: &mut Tx, request: Request<'_, LastLink>, spare_key: Sp
     if LINKS.get_or_default(tx, chain.contract())?.values().any(|known| key(known) == key(&link)) {
         return Ok(Output::empty());
     }
+    let signer = chain.signer_id(tx, &link.member_id)?.unwrap_or_else(|| link.member_id.clone());
+    let is_lost = is_for_lost_profile(tx, &link);
+    let loses_keys = is_lost || link.successor.is_none();
     record(tx, &mut chain, link, spare_key)?;
+    if !loses_keys {
+        return Ok(Output::empty());
+    }
+    unlocking::forget_result_key(tx, &chain, &signer)?;
+    results::lock::abandon(tx, &chain, &signer)?;
+    let owner = chain.current_id(tx, &signer)?;
     for contract in &[vec![chain.contract().to_owned()], terms::successors(tx, chain.contract())?].concat() {
         for id in &secrets::ids(tx, contract) {
-            if departure(tx, contract, Some(owner_of(id)))?.is_some() {
+            if chain.current_id(tx, owner_of(id))? == owner {
+                let was_data = secrets::is_data(tx, contract, id).unwrap_or(true);
                 secrets::erase(tx, contract, id)?;
                 Grant::Secret { contract, id }.record_withdrawal(tx);
+                if is_lost {
+                    Removals::record(tx, contract, id, was_data)?;
+                }
             }
         }
     }
     Ok(Output::empty())
+}
+
+fn is_for_lost_profile(tx: &mut Tx, link: &LastLink) -> bool {
+    link.successor.as_ref().is_some_and(Successor::replaces_lost_profile) && has_level(tx, protocol::LEVEL_9)
 }
 
 /// Verifies a last link and makes its public writes, which audits repeat.
@@ -58,7 +79,7 @@ pub(super) fn record(tx: &mut Tx, chain: &mut Chain, link: LastLink, spare_key: 
     let signer = chain.countersigners().get(&member).cloned();
     let mut signer = signer.ok_or_else(|| refused("is not that of one of the contract's countersigners"))?;
     let statement = link.statement(&service_key(tx).unwrap_or_default(), chain.contract());
-    let spare = spare_key(tx, &link.member_id).filter(|_| link.successor.is_none());
+    let spare = spare_key(tx, &link.member_id).filter(|_| link.successor.is_none() || is_for_lost_profile(tx, &link));
     if !spare.iter().chain([&signer.public_key]).any(|key| is_signature(&link.signature, &statement, key)) {
         return Err(refused("is not signed with the member's present countersigning key or spare key"));
     }

@@ -31,7 +31,7 @@ const MAX_WITHDRAWALS: usize = 4096;
 ///
 /// # Errors
 /// Any error from [`authorise`]; 400 `InvalidInput`; 500 if a record is invalid.
-pub fn chains(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem]) -> Result<Vec<ChainStatus>> {
+pub fn chains(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem], clock: u64) -> Result<Vec<ChainStatus>> {
     authorise(tx, caller)?;
     if withdrawals.len() > MAX_WITHDRAWALS {
         return Err(invalid(format!("withdrawals can have at most {MAX_WITHDRAWALS} items.")));
@@ -43,7 +43,7 @@ pub fn chains(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem]) -> Re
     let mut statuses = Vec::new();
     for contract in tx.text_keys(COUNTERSIGNERS) {
         let chain = Chain::read_or_new(tx, &contract)?;
-        let mut status = describe(tx, &chain, &caller.id)?;
+        let mut status = describe(tx, &chain, &caller.id, clock)?;
         let lacks_withdrawal = status.contracts().any(|contract| granting.contains(contract));
         status.lacks_withdrawal = lacks_withdrawal;
         statuses.push(status);
@@ -80,17 +80,19 @@ pub fn departed(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     super::last_link::departed(tx, &chain)
 }
 
-fn describe(tx: &mut Tx, chain: &Chain, caller: &str) -> Result<ChainStatus> {
+fn describe(tx: &mut Tx, chain: &Chain, caller: &str, clock: u64) -> Result<ChainStatus> {
     let successors = terms::successors(tx, chain.contract())?;
     let in_force = EffectiveTerms::read(tx, successors.last().map_or(chain.contract(), String::as_str))?;
     let mut countersigners = Vec::new();
     let mut links = Vec::new();
+    let mut locks = None;
     for (member, countersigner) in chain.countersigners() {
         let key = PublicKey::from_pem(&countersigner.public_key);
         let count = chain.signed_by(member);
         let member_id = chain.current_id(tx, member)?;
         if member_id == caller {
             links = chain.links_from(tx, count)?;
+            locks = super::unlocking::status(tx, chain, member, clock)?;
         }
         countersigners.push(CountersignerStatus {
             member_id,
@@ -107,6 +109,7 @@ fn describe(tx: &mut Tx, chain: &Chain, caller: &str) -> Result<ChainStatus> {
         countersigners,
         links: crate::attested::hold::without_void_dates(tx, chain, links)?,
         lacks_withdrawal: false,
+        locks,
     })
 }
 

@@ -13,7 +13,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::Zeroizing;
 use handler::{ApiError, Result, to_js_text};
 use kv::{Tx, TxId};
 use protocol::{SecretId, codes};
@@ -23,7 +22,7 @@ use crate::{
     attested::{AdmittedRequest, matching::DelegateName},
     drafts::MEMBER_DOCUMENT,
     records::{self, DocumentRecord, SecretRecord},
-    secrets,
+    secrets::{self, SecretValue},
     terms::{self, Owners},
 };
 
@@ -54,7 +53,9 @@ pub(super) struct LoadedResource {
     pub(super) id: String,
     /// A value that distinguishes this version of the resource from other versions.
     pub(super) content: String,
-    pub(super) bytes: Zeroizing<Vec<u8>>,
+    pub(super) value: SecretValue,
+    /// Whether the value is the resource in base64.
+    pub(super) is_encoded: bool,
 }
 
 /// Returns the name of the secret that holds a resource. `a.b/c` and `a/b.c` map to the same name, but only within one
@@ -220,24 +221,21 @@ fn read_document(tx: &mut Tx, id: &str) -> Result<LoadedResource> {
         kind: "document",
         id: id.to_owned(),
         content: format!("{version} {id}"),
-        bytes: Zeroizing::new(text.into_bytes()),
+        value: SecretValue::plain(text),
+        is_encoded: false,
     })
 }
 
 fn read_secret(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<LoadedResource> {
     let (table, record) = secrets::find(tx, request, id)?;
-    let value = secrets::stored_value(&table, &record)?;
-    secrets::grants::require_plain_secret(id, value)?;
+    let value = SecretValue::read(&table, id, &record)?;
+    secrets::grants::require_plain_secret(id, value.lines())?;
     let is_encoded = SecretRecord::new(&record).encoding.is_some_and(|encoding| encoding == secrets::BASE64);
-    let bytes = if is_encoded {
-        STANDARD.decode(value).map_err(|why| records::invalid_record(&table, why))?
-    } else {
-        value.as_bytes().to_vec()
-    };
     Ok(LoadedResource {
         kind: "secret",
         id: id.to_owned(),
         content: secrets::version_of(tx, &table, id),
-        bytes: Zeroizing::new(bytes),
+        value,
+        is_encoded,
     })
 }

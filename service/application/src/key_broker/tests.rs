@@ -34,6 +34,7 @@ struct Pod {
     collateral: Option<Collateral>,
     /// The current ledger secret of the pod's node.
     ledger_secret: AesKey,
+    service_secret: u8,
 }
 
 /// Reads a recorded JSON test input from `$CGS_SAMPLES/key-broker`, which is outside the repository.
@@ -68,6 +69,7 @@ impl Pod {
             now: NOW,
             collateral: None,
             ledger_secret: AesKey::generate().unwrap(),
+            service_secret: 1,
         }
     }
 
@@ -84,7 +86,8 @@ impl Pod {
             params.push(("authorization", format!("Bearer {}", self.token)));
         }
         let input = Input { params, body: body.to_string().into(), ..Input::default() };
-        let mut context = AttestedContext::new(self.now, crypto::random_bytes().unwrap(), self.caches.clone());
+        let mut context = AttestedContext::new(self.now, crypto::random_bytes().unwrap(), self.caches.clone())
+            .with_service_secret([self.service_secret; 32].into());
         context.derive_session_key(&self.ledger_secret);
         match handler(tx, &Caller::anonymous(), &input, &mut context) {
             Ok(outcome) => Ok(outcome),
@@ -159,6 +162,18 @@ fn put(tx: &mut Tx, owner: &str, kind: &str, tag: &str, bytes: &[u8]) -> Atteste
     };
     let mut context = AttestedContext::new(NOW, [1; 32], Arc::default());
     put_resource(tx, &member(owner), &input, &mut context).map(AttestedOutput::untyped)
+}
+
+#[test]
+fn d243_ledger_secret_alone_cannot_open_a_session() {
+    let mut tx = service_without_tee();
+    tx.put(protocol::tables::FORMAT, kv::UNIT_KEY.to_vec(), "3");
+    put(&mut tx, "active", "key", "1", &[0xff; 32]).unwrap();
+    let mut pod = Pod { service_secret: 2, ..Pod::new() };
+    pod.attest(&mut tx).unwrap();
+    pod.get(&mut tx, "key", "1").unwrap();
+    pod.service_secret = 1;
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenVerifierError"));
 }
 
 #[test]
@@ -446,7 +461,7 @@ fn secret_cannot_shadow_voted_document_or_other_owners_secret() {
     let owner = "ab".repeat(32);
     let item = |tx: &mut Tx, kind: &str, tag: &str| {
         let found = read_resource(tx, kind, tag)?;
-        Ok((found.id.clone(), String::from_utf8(found.bytes.to_vec()).unwrap()))
+        Ok((found.id.clone(), found.value.lines().to_owned()))
     };
     tx.put("secrets-c", "cleanroom_policy.test", r#"{"value":"of a clean room"}"#);
     assert_eq!(refused(item(&mut tx, "policy", "test")), (404, "ResourceNotFound"));
@@ -494,7 +509,7 @@ fn read_resource(tx: &mut Tx, kind: &str, tag: &str) -> Result<resource::LoadedR
 fn read_key_resource(tx: &mut Tx) -> String {
     let found = read_resource(tx, "key", "1");
     match found {
-        Ok(found) => String::from_utf8(found.bytes.to_vec()).unwrap(),
+        Ok(found) => found.value.lines().to_owned(),
         Err(why) => why.code.to_owned(),
     }
 }

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use crypto::{Zeroizing, sha256, sha256_hex};
+use crypto::{Zeroizing, sha256_hex};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId, lossy};
 use protocol::{
     SecretId, codes,
+    locks::{RECEIPT_LINE, receipt_digest},
     owner_access::{
         AWS_AUDIENCE, AccessPurpose, OUTPUTS_ACCESS, OwnGrant, OwnerIdentity, RENEWAL_KIND, STORE_LINE, TOKEN_SECONDS,
         claim, code, grant_line, owner_subject,
@@ -25,12 +26,12 @@ use super::{
 use crate::{
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, matching::DelegateName,
-        release_with_transaction,
+        release_secret,
     },
     authorisation::authorise,
     records::{ACCEPTED_CONTRACTS, JsonFields, add_some, invalid},
     secrets::{
-        self,
+        self, SecretValue,
         grants::{OwnerService, is_data_grant, key_service, output_location, owner_of, owner_service},
     },
     service_key::KeyPair,
@@ -61,27 +62,26 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     let verified = request.verify(tx, context, contract, Some(DelegateName { kind: "secrets", id }))?;
     let purpose = parse_purpose(input)?;
     let (table, record) = secrets::find(tx, &verified, id)?;
-    let grant = Zeroizing::new(secrets::stored_value(&table, &record)?.to_owned());
+    let value = SecretValue::read(&table, id, &record)?;
+    let grant = value.lines();
     // Compare digests of the digests, so that timing reveals nothing about the grant.
-    let digest = sha256_hex(&grant);
-    let received = input.query.get("received");
-    let is_received = received.is_some_and(|received| sha256(received.as_bytes()) == sha256(digest.as_bytes()));
+    let expected = match value.lock() {
+        Some(_) => grant_line(grant, RECEIPT_LINE).map(str::to_owned),
+        None => Some(receipt_digest(&sha256_hex(grant))),
+    };
+    let is_received = input.query.get("received").is_some_and(|received| Some(receipt_digest(received)) == expected);
     if purpose == AccessPurpose::Renew && !is_received {
         let message = format!("The grant '{id}' was replaced after the data was opened. Open the data again.");
         return Err(ApiError::new(409, codes::GRANT_CHANGED, message).into());
     }
-    let services = OwnerServices::needed_for(id, &grant, purpose)?;
+    let services = OwnerServices::needed_for(id, grant, purpose)?;
     let signer = match services.audiences().next() {
         Some(_) => Some(TokenSigner::new(tx, context, &verified, owner_of(id))?),
         None => None,
     };
     let is_output = purpose == AccessPurpose::Output;
     let access = if is_output { OUTPUTS_ACCESS.to_owned() } else { services.accessed() };
-    let released = match purpose {
-        AccessPurpose::Renew => None,
-        AccessPurpose::Output => grant_line(&grant, STORE_LINE).map(|line| format!("{STORE_LINE}{line}").into()),
-        AccessPurpose::Store | AccessPurpose::Key => Some(grant),
-    };
+    let value = if purpose == AccessPurpose::Renew { SecretValue::default() } else { value };
     let subject = signer.as_ref().map(|signer| signer.subject.clone());
     let mut statements = vec![("access", access.as_str())];
     statements.extend(subject.as_deref().map(|subject| ("subject", subject)));
@@ -92,7 +92,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
         content: &secrets::version_of(tx, &table, id),
     };
     let caches = context.caches().clone();
-    release_with_transaction(tx, context, &verified, item, move |transaction| {
+    release_secret(tx, context, &verified, (item, value), move |transaction, grant| {
         let mut response = Map::new();
         if let Some(signer) = &signer {
             let key = signer.pair.private_key(&caches.signing_keys)?;
@@ -102,7 +102,12 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
                 response.insert(field.into(), lossy(&token).into());
             }
         }
-        add_some(&mut response, "grant", released.as_ref().map(|text| text.as_str()));
+        let released = match purpose {
+            AccessPurpose::Renew => None,
+            AccessPurpose::Output => grant_line(grant, STORE_LINE).map(|line| format!("{STORE_LINE}{line}")),
+            AccessPurpose::Store | AccessPurpose::Key => Some(grant.to_owned()),
+        };
+        add_some(&mut response, "grant", released);
         Ok(Zeroizing::new(to_js_text(&response.into()).into_bytes()))
     })
 }

@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     access::{require_result_terms, reviewer_missing},
+    lock::{self, ResultLock},
     order,
     rejection::RejectionNotice,
     runner::RunDigests,
@@ -74,7 +75,7 @@ pub fn announce(
     let description = Description::read(&data, &verified, id, None)?;
     require_consent(tx, contract, context.now())?;
     let terms = require_result_terms(tx, contract)?;
-    check_new(tx, contract, id, &description)?;
+    check_new(tx, context, (contract, id), &description)?;
     let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
     if let Some(text) = inline {
         new.store_content(tx, context, (contract, id), text.as_bytes())?;
@@ -140,9 +141,9 @@ impl NewResult {
             reasons: Default::default(),
             rejection: None,
         };
-        private.write(tx, contract, id);
         record.write(tx, contract, id);
-        hold::withhold_result(tx, context, contract, id)?;
+        let link = hold::withhold_result(tx, context, contract, id)?;
+        lock::store(tx, context, (contract, id), link, &private)?;
         let time = terms::time(tx, contract, context.now())?;
         RecordedStep::new((contract, id), Action::Announced, None, &record, time).write(tx);
         Ok(Self { key, commitment })
@@ -181,9 +182,18 @@ pub(crate) fn check_id(id: &str) -> Result {
 
 /// Rejects an announcement if its ID is already taken or too many results await review. Repeating an identical
 /// announcement is allowed until a reviewer has decided.
-fn check_new(tx: &mut Tx, contract: &str, id: &str, description: &Description) -> Result {
+fn check_new(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    (contract, id): (&str, &str),
+    description: &Description,
+) -> Result {
     if let Some(earlier) = ResultRecord::find(tx, contract, id)? {
-        if earlier.decisions.is_empty() && PrivateRecord::read(tx, contract, id)?.description == description.0 {
+        let is_same = match ResultLock::read(tx, contract, id)? {
+            Some(lock) => lock.description == context.fingerprint(&description.0),
+            None => PrivateRecord::read(tx, contract, id)?.description == description.0,
+        };
+        if earlier.decisions.is_empty() && is_same {
             return Ok(());
         }
         let message = format!("Contract {contract} already has a result with ID '{id}'. Choose a different ID.");
@@ -219,8 +229,8 @@ pub(crate) fn check_pending(tx: &mut Tx, contract: &str) -> Result {
 // number of approvals that the terms require. Each share is encrypted to its reviewer's certificate, and the secret is
 // then discarded.
 
-/// The part of a result's record that is stored in a private table.
-#[derive(Serialize, Deserialize)]
+/// The part of a result's record that is stored in a private table. It is empty while the result is [locked](lock).
+#[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PrivateRecord {
     /// The result's description: the exact JSON text that the commitment covers.
@@ -446,6 +456,13 @@ impl Description {
     /// Returns the HMAC-SHA-256 of the description, keyed with `salt`.
     pub(super) fn commitment(&self, salt: &[u8; 32]) -> Digest {
         hmac_sha256(salt, self.0.as_bytes())
+    }
+
+    /// Extracts the file's digest from a description's JSON text.
+    pub(super) fn digest(text: &str) -> Result<String> {
+        let description: Value =
+            serde_json::from_str(text).map_err(|why| records::invalid_record("a result's description", why))?;
+        Ok(FileDescription::new(&description).digest.unwrap_or_default().to_owned())
     }
 
     /// Extracts the result's name from a description's JSON text.

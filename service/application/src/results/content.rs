@@ -8,7 +8,7 @@ use kv::Tx;
 use protocol::{api::ResultState, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     access::{check_reader, not_approved, require_result_terms, reviewer_missing},
@@ -21,7 +21,7 @@ use crate::{
     attested::{AdmittedRequest, AttestedContext},
     authorisation::authorise,
     history::{HistoryError, LedgerHistory},
-    records::{self, JsonFields, MEMBERS_CERTS},
+    records::MEMBERS_CERTS,
     result_record::ResultRecord,
     run_consent::require_data_consent,
     terms::EffectiveTerms,
@@ -83,11 +83,17 @@ pub(crate) fn announce_answer(
 }
 
 /// Returns whether `content` matches the digest of the stored result.
-pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -> Result<bool> {
-    let description = PrivateRecord::read(tx, contract, id)?.description;
-    let description: Value =
-        serde_json::from_str(&description).map_err(|why| records::invalid_record("a result's description", why))?;
-    Ok(description.text("digest") == Some(&sha256_hex(content)))
+pub(crate) fn is_answer(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    (contract, id): (&str, &str),
+    content: &[u8],
+) -> Result<bool> {
+    let digest = sha256_hex(content);
+    Ok(match super::lock::ResultLock::read(tx, contract, id)? {
+        Some(lock) => lock.content == context.fingerprint(&digest),
+        None => Description::digest(&PrivateRecord::read(tx, contract, id)?.description)? == digest,
+    })
 }
 
 /// A result's encrypted file.
@@ -142,22 +148,14 @@ pub fn get_content(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::testing::{refused, world};
 
     #[test]
     fn unreadable_description_is_not_reported_as_another_answer() {
         let mut tx = world();
-        let record = PrivateRecord {
-            description: "{".into(),
-            salt: String::new(),
-            key: None,
-            reasons: BTreeMap::new(),
-            rejection: None,
-        };
-        record.write(&mut tx, "c", "q");
-        assert_eq!(refused(is_answer(&mut tx, "c", "q", b"1")), (500, "InternalError"));
+        PrivateRecord { description: "{".into(), ..PrivateRecord::default() }.write(&mut tx, "c", "q");
+        let context = AttestedContext::new(0, [0; 32], Default::default());
+        assert_eq!(refused(is_answer(&mut tx, &context, ("c", "q"), b"1")), (500, "InternalError"));
     }
 }

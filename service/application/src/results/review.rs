@@ -211,6 +211,7 @@ fn decide(
             *key = None;
             private.rejection = RejectionNotice::new(tx, reviewer_text(&body, "message")?, context.now())?;
             store::remove(tx, review.contract, review.id);
+            super::lock::discard(tx, review.contract, review.id)?;
         }
         (Verdict::Approve, Some(key)) => {
             let share = body.get("share").ok_or_else(|| invalid("share is missing."))?;

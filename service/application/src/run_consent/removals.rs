@@ -77,6 +77,11 @@ impl<'a> Removals<'a> {
     /// A waiting run is left to a runner, whose failure report frees it for a new request. [`Self::since`] prevents
     /// its start.
     pub(crate) fn closure(&mut self, tx: &mut Tx, id: &str) -> Result<Option<Reason>> {
+        if crate::results::lock::is_abandoned(tx, self.contract, id) {
+            let message =
+                "An owner has left or lost its profile without unlocking this result, which is closed for good.";
+            return Ok(Some(Reason { code: codes::TABLE_KEY_DELETED.into(), message: message.into() }));
+        }
         let departure = departure(tx, self.contract, None)?;
         if departure.is_none() && tx.len(&table(self.contract)) == 0 {
             return Ok(None);

@@ -62,7 +62,7 @@ pub fn answer(
             lease
         }
         // The clean room is retrying the same answer after a lost response.
-        RunState::Answered if results::is_answer(tx, contract, id, &content)? => {
+        RunState::Answered if results::is_answer(tx, context, (contract, id), &content)? => {
             return Ok(Output::from_body(&question.status(id, &now))?.into());
         }
         RunState::Asked => {

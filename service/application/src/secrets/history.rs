@@ -7,15 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{Result, Table};
 use kv::Tx;
-use protocol::{SecretId, countersigning::KeyStatus, custody::has_level, tables::CUSTODY};
+use protocol::{
+    SecretId, countersigning::KeyStatus, custody::has_level, locks::KEY_DIGEST_LINE, owner_access::data_keys,
+    tables::CUSTODY,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{
-    CLEAN_ROOM,
-    grants::{data_keys, owner_of},
-    table,
-};
+use super::{CLEAN_ROOM, grants::owner_of, table};
 use crate::{
     records::keys_with_prefix,
     terms,
@@ -40,6 +39,7 @@ struct Record {
 #[serde(rename_all = "camelCase")]
 pub(super) enum Safeguard {
     Countersigned,
+    Locked,
     /// The value is tied to a policy, and withheld from trusted hosts.
     Tied,
 }
@@ -105,14 +105,36 @@ pub(crate) fn key_statuses(tx: &mut Tx, owner: &str, contract: &str) -> Result<V
         for (fingerprint, &seqno) in values {
             let has = |safeguard| weakest.get(fingerprint).is_some_and(|known| known.contains(&safeguard));
             let (name, is_current) = (SecretId::parse(id).map_or("", |id| id.name), current.contains(fingerprint));
-            let new = KeyStatus { name: name.to_owned(), seqno, is_current, is_countersigned: true, is_tied: true };
+            let new = KeyStatus {
+                name: name.to_owned(),
+                seqno,
+                is_current,
+                is_countersigned: true,
+                is_locked: true,
+                is_tied: true,
+            };
             let status = statuses.entry((name, is_current)).or_insert(new);
             status.seqno = status.seqno.min(seqno);
             status.is_countersigned &= has(Safeguard::Countersigned);
+            status.is_locked &= has(Safeguard::Locked);
             status.is_tied &= has(Safeguard::Tied);
         }
     }
     Ok(statuses.into_values().collect())
+}
+
+/// Returns whether a secret has only ever had these values under a lock.
+pub(crate) fn are_locked<'a>(
+    tx: &mut Tx,
+    (contract, id): (&str, &str),
+    fingerprints: impl IntoIterator<Item = &'a String>,
+) -> Result<bool> {
+    for fingerprint in fingerprints {
+        if !HISTORY.get_or_default(tx, &key(contract, id, fingerprint))?.safeguards.contains(&Safeguard::Locked) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Returns the sequence number at which a secret first had its current value, or `None` if `contract` does not hold the
@@ -170,12 +192,9 @@ pub(crate) fn current_fingerprints(tx: &mut Tx, contract: &str, id: &str) -> Res
 /// Returns the digest of each data key in a grant, or the digest of the whole value if it contains no data key. A grant
 /// for a new version of a file usually repeats the key, and is then no safer than the first grant.
 fn fingerprints(value: &str) -> BTreeSet<String> {
-    let mut parts: Vec<&str> = data_keys(value).collect();
-    if parts.is_empty() {
-        parts.push(value);
-    }
-    let digest = |part: &str| crypto::sha256_hex(part);
-    parts.into_iter().map(digest).collect()
+    let outlined = value.lines().filter_map(|line| line.strip_prefix(KEY_DIGEST_LINE)).map(str::to_owned);
+    let keys: BTreeSet<String> = data_keys(value).map(crypto::sha256_hex).chain(outlined).collect();
+    if keys.is_empty() { [crypto::sha256_hex(value)].into() } else { keys }
 }
 
 /// Returns what the state shows without the history: the current value, and any deletion before format level 3.

@@ -84,8 +84,11 @@ impl SecretWrite {
             Removals::record(tx, contract, id, true)?;
         }
         let is_tied = policy.is_some() && !Attributes::of(record).allows_trusted_host;
-        let safeguards =
-            [self.is_countersigned.then_some(Safeguard::Countersigned), is_tied.then_some(Safeguard::Tied)];
+        let safeguards = [
+            self.is_countersigned.then_some(Safeguard::Countersigned),
+            record.get(super::LOCKED).map(|_| Safeguard::Locked),
+            is_tied.then_some(Safeguard::Tied),
+        ];
         let safeguards = safeguards.into_iter().flatten().collect();
         history::record_change(tx, contract, id, SecretRecord::new(record).value, &safeguards)?;
         if let Some(signed) = &self.signed {

@@ -14,7 +14,7 @@ use application::{
     ResolvedDependency, VerifiedEvidence,
 };
 use attestation::{Caci, ParsedEvidence, Proven, Rejection, Trail, Verifier};
-use crypto::{Curve, Digest, RsaKey, SigningKey, sha256_parts};
+use crypto::{Curve, Digest, RsaKey, SigningKey, Zeroizing, hmac_sha256, sha256_parts};
 use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
 use kv::Tx;
@@ -55,6 +55,8 @@ pub(crate) struct AttestedExecutor {
     executor: Executor,
     verifiers: Arc<Verifiers>,
     nonces: Nonces,
+    /// See [`AttestedContext::with_service_secret`].
+    service_secret: Zeroizing<[u8; 32]>,
     view_timer: ViewTimer,
     /// Rate limit on key releases per contract and piece of evidence (D33). Evidence is not secret and every release
     /// writes to the ledger, so without a limit anyone holding evidence could fill the disk.
@@ -104,6 +106,7 @@ impl AttestedExecutor {
             executor,
             verifiers: Arc::new(Verifiers::new(threads)),
             nonces: Nonces::new(crypto::random_bytes()?),
+            service_secret: Zeroizing::new(crypto::random_bytes()?),
             view_timer: ViewTimer::default(),
             rates: CallerRateLimiter::new(releases_per_second, releases_per_second.saturating_mul(BURST_SECONDS)),
             steps: Limiter::new(ATTESTED_STEPS),
@@ -114,6 +117,12 @@ impl AttestedExecutor {
             collateral: None,
             lookups: Semaphore::new(MAX_LOOKUPS),
         })
+    }
+
+    /// Lets every node of the service derive the same secrets.
+    pub(crate) fn with_service_key(mut self, key: &SigningKey) -> crypto::Result<Self> {
+        self.service_secret = Zeroizing::new(hmac_sha256(&key.scalar()?, b"cgs service secret"));
+        Ok(self)
     }
 
     pub(super) fn with_admission(mut self, admission: Option<key_origin::Admission>) -> Self {
@@ -181,6 +190,7 @@ impl AttestedExecutor {
     {
         let seed = crypto::random_bytes().map_err(ApiError::internal)?;
         let context = AttestedContext::new(now_millis(), seed, self.caches.clone()).with_uptime(uptime());
+        let context = context.with_service_secret(self.service_secret.clone());
         let mut request = AttestedDecision { shared: self, handler, context, dependencies: 0, is_rated: false };
         let deadline = tokio::time::Instant::now() + COUNTERSIGNATURE_WAIT;
         let ((mut output, release), tx_id) = loop {

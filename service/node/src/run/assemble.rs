@@ -95,7 +95,8 @@ fn connect(started: StartedNode, engine: Arc<dyn Engine>, config: &Config, now: 
     let decider = Decider { engine, budget: SCRIPT_BUDGET, secrets, issuer: identity.clone(), identity_endorsement };
     let executor = Executor::new(replica, counters);
     let governance = Governance::new(executor.clone(), decider);
-    let mut attested = AttestedExecutor::new(executor.clone(), config.releases_per_second)?;
+    let mut attested =
+        AttestedExecutor::new(executor.clone(), config.releases_per_second)?.with_service_key(&identity.service_key)?;
     if !config.attestation.snp_endorsements_servers.is_empty() {
         attested = attested.with_certificates(startup::attestation::certificates(&config.attestation)?);
     }

@@ -75,7 +75,7 @@ async fn agent_responses_match_cgs_client() -> Result<()> {
         let Exchange { caller, method, path, .. } = exchange;
         let agent = agents.agents.get(caller.as_str()).ok_or_else(|| format!("nobody is called {caller}"))?;
         if method == "PUT" && path.contains("/secrets/") {
-            agent.verify(&["virtual-platform", "sole-decryptor", "existing-contract"])?;
+            agent.verify(&["virtual-platform", "existing-contract"])?;
         }
         let body = exchange.body.as_ref().map(|body| fill(body, &words));
         let answer = agent.ask(method, &fill_path(path, &words), body.as_ref())?;

@@ -55,7 +55,7 @@ impl Study {
         if limit.get("perSeconds").is_some() {
             terms["validUntil"] = json!("2100-01-01T00:00:00Z");
         }
-        terms["limits"] = Value::Array(vec![limit]);
+        terms["limits"] = json!([limit, study::countersigning_term(&consortium.members[1])]);
         let digest = study::agree(&node, &consortium, &room, &terms).await?;
         let issuer = [
             action("enable_oidc_issuer", &json!({"kid": "key"})),
@@ -284,7 +284,7 @@ async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
     let agent = study::start_agent(&study.directory.join("server"))?;
     let is_issued = (0..20).any(|_| sidecar.post(&token).is_ok_and(|answer| answer.json(200).is_ok()));
     assert!(is_issued);
-    assert_eq!(api.get(&path("terms")).await?.json()?["left"], json!([LIMIT - 1]));
+    assert_eq!(api.get(&path("terms")).await?.json()?["left"][0], LIMIT - 1);
     study.post(0, None, "questions/query/begin", &begin).await?.expect_status(200)?;
     let key = study.post(0, None, &study.key_path(), &begin).await?.expect_status(200)?;
     assert!(study.room.unwrap(&key)?.contains("AGE-SECRET-KEY"));
@@ -314,12 +314,12 @@ async fn d153_withdrawal_is_complete_only_once_the_countersigning_profile_has_it
     study.nodes[0].log_in(&laptop, "owner", study.owner(), &[])?.expect_success("cgs login")?;
     let file = study.directory.join("server/rows.txt").display().to_string();
     let store = laptop.display().to_string();
-    let again = ["data", "provide", CONTRACT, &file, "--raw", "--name", "more", "--to", &store, "--countersign"];
+    let again = ["data", "provide", CONTRACT, &file, "--raw", "--name", "more", "--to", &store];
     assert!(study.cgs("laptop", &again)?.stderr.contains("another profile countersigns"));
 
     let withdraw = ["consent", "withdraw", CONTRACT];
     let unseen = study.cgs("laptop", &withdraw)?;
-    assert!(unseen.code != 0 && unseen.stderr.contains(" consent leave`"), "{unseen:?}");
+    assert!(unseen.code != 0 && unseen.stderr.contains(" consent successor`"), "{unseen:?}");
     let agent = study::start_agent(&study.directory.join("server"))?;
     let is_complete =
         |output: suites::ProgramOutput| output.code == 0 && !output.stderr.contains("undoes the withdrawal");

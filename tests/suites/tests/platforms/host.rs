@@ -48,6 +48,7 @@ fn isolated_with<F: AsyncFnOnce(Host) -> Result<()>>(user: &[&str], test: F) -> 
     command.args(user).args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"]);
     command.args(["sh", "-c", SET_UP]).arg(hosts).arg(std::env::current_exe()?);
     command.args(["--exact", name, "--include-ignored"]).env(IS_ISOLATED, "1");
+    command.env("XDG_CONFIG_HOME", scratch(&format!("{scratch_name}/config"))?);
     command.env("PATH", std::env::var("PATH")? + ":/usr/sbin:/sbin");
     for proxy in ["http_proxy", "https_proxy", "all_proxy"] {
         command.env_remove(proxy).env_remove(proxy.to_uppercase());

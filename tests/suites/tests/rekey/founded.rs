@@ -170,14 +170,7 @@ impl Founded {
     /// Copies the node's directory while the node runs, as its host can.
     pub(crate) fn copy_disk(&mut self) -> Result<Node> {
         let name = self.unique("disk");
-        let directory = self.directory.join(name);
-        let copy = || copy_directory(self.node.directory(), &directory);
-        self.node.run_while_suspended(copy)?;
-        let settings = Settings::on_free_port()?;
-        move_port(&directory.join("node.json"), self.node.port(), settings.port)?;
-        let mut copy = Node::from_directory(&directory, settings);
-        copy.set_launcher(self.node.launcher());
-        Ok(copy)
+        copy_disk(&self.node, &self.directory.join(name))
     }
 
     /// Stops the node, and starts to recover the service on a new node. Returns the lost node.
@@ -223,6 +216,16 @@ impl Founded {
             confirmed.is_null() || *confirmed == holder["key"]
         }))
     }
+}
+
+/// Copies a running node's directory, and prepares the copy on a port of its own.
+pub(crate) fn copy_disk(node: &Node, directory: &Path) -> Result<Node> {
+    node.run_while_suspended(|| copy_directory(node.directory(), directory))?;
+    let settings = Settings::on_free_port()?;
+    move_port(&directory.join("node.json"), node.port(), settings.port)?;
+    let mut copy = Node::from_directory(directory, settings);
+    copy.set_launcher(node.launcher());
+    Ok(copy)
 }
 
 fn move_port(config: &Path, from: u16, to: u16) -> Result<()> {

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use crypto::PublicKey;
+use client::countersigning::SuccessorOffer;
+use itertools::Itertools as _;
 use serde_json::json;
 use tasks::error::{Result, bail, usage};
 
@@ -15,26 +16,31 @@ use crate::{
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum CountersignerCommand {
-    /// Prepare this profile to take over your countersigning
+    /// Prepare this profile to take over your countersigning and your locks
     ///
-    /// Prints the key and the code for `cgs consent move`.
+    /// Prints the keys and the code for `cgs consent move`. If the other profile is lost, your spare key
+    /// makes this profile its successor at once. That removes your data, and closes its results.
     ///
-    ///   cgs consent successor trial > successor.pem
+    ///   cgs consent successor > successor.pem
+    ///   cgs consent successor --spare-key ada_spare_privk.pem
     #[command(verbatim_doc_comment)]
     Successor {
-        /// Contract ID
-        contract: String,
+        /// Contract ID [default: all that you countersign]
+        contract: Option<String>,
+        /// Your spare key, if the countersigning profile is lost
+        #[arg(long, value_name = "FILE")]
+        spare_key: Option<PathBuf>,
     },
-    /// Hand your countersigning over to another profile
+    /// Hand your countersigning and your locks over to another profile
     ///
-    /// This profile stops signing for good. If the command fails, repeat it with the same key.
+    /// This profile stops signing for good. If the command fails, repeat it with the same keys.
     ///
-    ///   cgs consent move trial successor.pem --code 3f9a-1c07-be52-90d4-77e1-0a6c
-    #[command(verbatim_doc_comment)]
+    ///   cgs consent move successor.pem --code 3f9a-1c07-be52-90d4-77e1-0a6c
+    #[command(verbatim_doc_comment, allow_missing_positional = true)]
     Move {
-        /// Contract ID
-        contract: String,
-        /// The key from `cgs consent successor`
+        /// Contract ID [default: all that the successor has prepared for]
+        contract: Option<String>,
+        /// The keys from `cgs consent successor`
         key: PathBuf,
         /// The code, as you read it on the other machine
         #[arg(long)]
@@ -57,19 +63,32 @@ pub(crate) enum CountersignerCommand {
 
 pub(super) async fn run(verb: &CountersignerCommand, session: &Session, context: &Context) -> Result {
     match verb {
-        CountersignerCommand::Successor { contract } => {
-            let (key, code) = session.prepare_successor(contract).await?;
-            context.show(&json!({ "publicKey": key.to_pem(), "code": code }), || key.to_pem())?;
-            context.note(format!("next: pass this key to `cgs consent move` in the old profile, with --code {code}"));
+        CountersignerCommand::Successor { contract, spare_key: None } => {
+            let offer = session.prepare_successor(contract.as_deref()).await?;
+            let code = offer.code(session.require_me()?);
+            context.show(&json!({ "publicKey": offer.to_string(), "code": code }), || offer.to_string())?;
+            context.note(format!("next: pass these keys to `cgs consent move` in the old profile, with --code {code}"));
+            Ok(())
+        }
+        CountersignerCommand::Successor { contract, spare_key: Some(file) } => {
+            let spare = read_spare(file).await?;
+            let offer = session.prepare_successor(contract.as_deref()).await?;
+            let contracts: Vec<&String> = offer.contracts().collect();
+            let listed = contracts.iter().join(", ");
+            confirm(&listed, "will lose your data, and the results that used it are closed for good", context)?;
+            session.replace_lost_profile(&offer, &spare).await?;
+            context.show(&json!({ "replaced": contracts }), || format!("took over: {}", one_line(&listed)))?;
+            context.remark("next: run `cgs consent give CONTRACT` for each contract, and provide your data again");
             Ok(())
         }
         CountersignerCommand::Move { contract, key, code } => {
-            let successor = PublicKey::from_pem(&tasks::files::text(key)?);
-            let successor = successor.map_err(|why| usage!("{} is not a public key: {why}", key.display()))?;
-            confirm(contract, "can then never be countersigned by this profile again", context)?;
-            session.move_countersigning(contract, &successor, code).await?;
-            context.show(&json!({ "moved": contract }), || {
-                "moved: start the new profile's agent, and remove this profile once that has signed".into()
+            let offer = tasks::files::text(key)?.parse::<SuccessorOffer>();
+            let offer = offer.map_err(|why| usage!("{} is not from `cgs consent successor`: {why}", key.display()))?;
+            let listed = contract.clone().unwrap_or_else(|| offer.contracts().join(", "));
+            confirm(&listed, "can then never be countersigned by this profile again", context)?;
+            let moved = session.move_countersigning(contract.as_deref(), &offer, code).await?.join(", ");
+            context.show(&json!({ "moved": contract.as_ref().unwrap_or(&moved) }), || {
+                format!("moved {}. Remove this profile once the new one has signed", one_line(&moved))
             })
         }
         CountersignerCommand::Leave { contract, spare_key } => {

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use client::ContractState;
-use itertools::Itertools;
-use protocol::terms::{Limit, Terms};
+use protocol::terms::Terms;
 use serde_json::Value;
 use tasks::{
     DraftDetails, TextKind,
@@ -16,7 +15,7 @@ use tasks::{
 
 use crate::{
     context::{Context, Results, Session},
-    output::{Table, confirmation, one_line},
+    output::Table,
     support::{
         draft::{Base, TextTarget},
         terms,
@@ -36,10 +35,6 @@ pub(super) struct PresetArgs {
     /// A member that provides data. It is a party, must approve every result, and receives the results; can be repeated
     #[arg(long = "owner", value_name = "MEMBER", requires = "file")]
     owners: Vec<String>,
-    /// An owner that must countersign from its first deposit, so that its limits and withdrawals also hold in copies of the
-    /// service; can be repeated
-    #[arg(long = "countersigner", value_name = "MEMBER", requires = "file")]
-    countersigners: Vec<String>,
     #[command(flatten)]
     ends: ExpiryAndLimitArgs,
 }
@@ -58,7 +53,7 @@ impl PresetArgs {
             return Ok(());
         };
         let people = session.people().await?;
-        let terms = Value::from(self.terms(&people, session, context).await?.to_json());
+        let terms = Value::from(self.terms(&people, session)?.to_json());
         context.note_each(self.ends.remark());
         let quiet = context.for_step(&session.profile, Results::Hidden);
         let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
@@ -79,29 +74,13 @@ impl PresetArgs {
         Ok(())
     }
 
-    async fn terms(&self, people: &MemberDirectory, session: &Session, context: &Context) -> Result<Terms> {
+    fn terms(&self, people: &MemberDirectory, session: &Session) -> Result<Terms> {
         let me = session.require_me()?;
         self.ends.check_not_expired()?;
         self.ends.check_windows(people, Some(me))?;
         let owners = people.ids(&self.owners)?;
         let mut terms = presets::for_owners(me, &owners).map_err(|why| argument!("{why}"))?;
         self.ends.add_to(&mut terms, people, Some(me))?;
-        let mut signers = people.ids(&self.countersigners)?;
-        if signers.iter().any(|id| !owners.contains(id)) {
-            return Err(argument!("each --countersigner must also be an --owner"));
-        }
-        if signers.is_empty() && context.is_interactive() && !session.quote().await?.is_virtual() {
-            let hosts = presets::founders(session).await?.unwrap_or_default();
-            for owner in owners.iter().filter(|id| !hosts.contains(id)) {
-                let question = format!(
-                    "should {} countersign, so that its limits and withdrawals hold in copies of the service? Clean \
-                     rooms then wait for its agent",
-                    one_line(people.name(owner))
-                );
-                signers.extend((confirmation::ask(&question)? == Some(true)).then(|| owner.clone()));
-            }
-        }
-        terms.limits.extend(signers.iter().unique().map(|id| Limit::for_countersigner(id)));
         if self.purpose == Some(PurposeChoice::Queries) {
             if terms.budgets.is_empty() {
                 terms.budgets.extend(default_budget::with_total(default_budget::TOTAL));

@@ -24,7 +24,6 @@ use crate::{
         dates::{self, ChangeDates},
         deployment_check,
         draft::{self, OutputFile, TextTarget},
-        gate,
         history::{self, Entry},
         terms, voting,
     },
@@ -125,7 +124,6 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         }
     }
     let parties_in_force = status.as_ref().and_then(|status| status.terms.as_ref()?.known.parties.clone());
-    let in_force = status.as_ref().and_then(|status| Some(json!(status.terms.as_ref()?)));
     let has_more = |status: &TermsStatus| status.next_policy.is_some() || status.reason.is_some();
     let status = status.filter(|status| voted.is_some() || has_more(status));
     if let Some(status) = &status {
@@ -154,7 +152,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         table.append(&terms);
         format!("{table}\n{}\n{changes}{next}", draft::display(output.path(), &now.data))
     })?;
-    Box::pin(warn_of_risks(&now, in_force.as_ref().or(voted), session, context)).await?;
+    Box::pin(warn_of_risks(&now, session, context)).await?;
     let stored = now.whole.get("data").unwrap_or(&now.data);
     let parties = parties_in_force.or_else(|| voted.and_then(terms::parties));
     session.record_contract_shown(id, stored, parties.as_deref())?;
@@ -162,14 +160,13 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     if is_open_seal { text.record_read(session, context) } else { text.record_version(&now.version, session, context) }
 }
 
-async fn warn_of_risks(now: &CurrentText, terms: Option<&Value>, session: &Session, context: &Context) -> Result {
+async fn warn_of_risks(now: &CurrentText, session: &Session, context: &Context) -> Result {
     let id = &now.id;
     if now.state != ContractState::Accepted {
         deployment_check::warn_if_undeployable(id, &now.data, context);
     } else if let Some(warning) = tasks::policies::lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
         context.note(format!("warning: {warning}"));
     }
-    gate::print(&tasks::data::risks::rank(session.copy_exposure(id, terms).await?.as_slice(), session).await, context);
     Ok(())
 }
 

@@ -92,11 +92,6 @@ pub(crate) struct ProvideArgs {
     #[arg(long)]
     replace: bool,
 
-    /// Disclose nothing under this contract or its replacements without this profile's countersignature, so that your
-    /// limits and withdrawals also hold in copies of the service. Your agent, web UI or `cgs review` countersigns
-    #[arg(long)]
-    countersign: bool,
-
     /// Follow symbolic links and include their targets
     #[arg(long)]
     follow_links: bool,
@@ -315,37 +310,6 @@ fn warn_of_affected_jobs(affected: &[AffectedJob], context: &Context) {
     }
 }
 
-/// Returns whether to countersign. A terminal asks before the owner's first key, which cannot be protected later.
-async fn choose_countersigning(
-    args: &ProvideArgs,
-    contract: &str,
-    session: &Session,
-    context: &Context,
-) -> Result<bool> {
-    Ok(args.countersign
-        || tasks::data::tables::read_terms(session, contract).await?.lists_countersigner(session.me())
-        || (context.is_interactive()
-            && !session.countersigns(contract)?
-            && !session.quote().await?.is_virtual()
-            && matches!(Box::pin(session.guarantee(contract)).await, Ok(None))
-            && confirmation::ask(
-                "countersign, so that your limits and withdrawals hold in copies of the service? Clean rooms then wait \
-                 for your agent. You cannot add this to a key later",
-            )? == Some(true)))
-}
-
-/// Warns if a countersigned deposit makes the profile a countersigner, and returns whether it does.
-fn warn_of_countersigning(contract: &str, session: &Session, context: &Context) -> Result<bool> {
-    let is_new = !session.countersigns(contract)?;
-    if is_new {
-        context.note(format!(
-            "warning: you will countersign {contract} and its replacements, so if you lose this profile, they stop \
-             until you leave them with your spare key"
-        ));
-    }
-    Ok(is_new)
-}
-
 async fn send(
     args: &ProvideArgs,
     current: &CurrentData,
@@ -356,7 +320,6 @@ async fn send(
 ) -> Result {
     let CurrentData { contract, name, .. } = current;
     let owner = context.owner(session)?;
-    let is_countersigned = Box::pin(choose_countersigning(args, contract, session, context)).await?;
     let mut key = args.key.choices(contract, session, context).await?;
     // An option that allows a trusted host has not been explained by a question.
     let is_brief = key.trusted_host.is_none() && !context.verbose;
@@ -364,8 +327,7 @@ async fn send(
     let affected = Box::pin(current.affected_jobs(&content, session)).await?;
     warn_of_affected_jobs(&affected, context);
     ask_about_trusted_hosts(&mut key, current, session, context).await?;
-    let starts_countersigning = is_countersigned && warn_of_countersigning(contract, session, context)?;
-    let is_asked = question.is_some() || starts_countersigning || !affected.is_empty();
+    let is_asked = question.is_some() || !affected.is_empty();
     if is_asked && confirmation::ask(question.unwrap_or(CONFIRMATION))? == Some(false) {
         bail!("nothing was provided");
     }
@@ -394,7 +356,6 @@ async fn send(
         key,
         job_outputs: args.outputs.choice(),
         is_replacing: args.replace,
-        is_countersigned,
         read_at: current.read_at,
     };
     let provided = tokio::select! {
@@ -410,14 +371,6 @@ async fn send(
         }
         why => why,
     })?;
-    if session.countersigns(contract).unwrap_or(true) {
-        context.note(format!(
-            "note: clean rooms wait for this profile's countersignature. Keep `{}` or the web UI running, or run `{}` \
-             whenever the contract's status asks for it",
-            crate::support::countersigning::agent_command(session, context),
-            context.command("review")
-        ));
-    }
     let (resumed, stopped): (Vec<_>, Vec<_>) = affected.into_iter().partition(AffectedJob::is_resumed);
     let mut value = json!({
         "secretId": provided.secret_id,

@@ -42,7 +42,6 @@ const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. T
 ///
 ///   cgs service verify
 ///   cgs member activate
-///   cgs member activate --require-all-shares
 ///
 /// To acknowledge a later state, run `cgs service acknowledge`.
 #[derive(Debug, clap::Args)]
@@ -52,10 +51,6 @@ pub(crate) struct MemberActivateArgs {
     /// signing key
     #[arg(long)]
     spare: bool,
-    /// Require every recovery share, including yours, to decrypt the ledger for as long as you are a member. If any
-    /// share is lost, the service cannot be recovered
-    #[arg(long)]
-    require_all_shares: bool,
     #[command(flatten)]
     confirming: AcknowledgeArgs,
 }
@@ -86,21 +81,15 @@ const NO_SPARE_KEY_NOTE: &str = "note: you have no spare key, which can replace 
      `cgs member spare-key`, with --key for a second token or vault";
 
 pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Result {
-    let args = MemberActivateArgs { spare: false, require_all_shares: false, confirming: args.clone() };
+    let args = MemberActivateArgs { spare: false, confirming: args.clone() };
     run(&args, context).await
 }
 
 /// Activates the member, unless an earlier attempt has.
-pub(crate) async fn complete(
-    risks: &StandingRisks,
-    require_all_shares: bool,
-    members: &[Member],
-    session: &Session,
-) -> Result {
-    // The acknowledgement fails for a member that became active without requiring all shares, so the option is never ignored.
-    if require_all_shares || !members.iter().any(|member| session.me() == Some(&member.id) && member.is_active()) {
+pub(crate) async fn complete(risks: &StandingRisks, members: &[Member], session: &Session) -> Result {
+    if !members.iter().any(|member| session.me() == Some(&member.id) && member.is_active()) {
         let confirming = AcknowledgeArgs { encryption_key: None, risks: risks.clone() };
-        let args = MemberActivateArgs { spare: false, require_all_shares, confirming };
+        let args = MemberActivateArgs { spare: false, confirming };
         // The verification has just shown the warnings.
         accept(&args, session).await?;
     }
@@ -190,9 +179,7 @@ async fn accept(args: &MemberActivateArgs, session: &Session) -> Result<Acknowle
                 .into(),
         ));
     };
-    let mut request = Acknowledge::default()
-        .accept(Acceptance::from_risks(&args.confirming.risks.accept))
-        .require_all_shares(args.require_all_shares);
+    let mut request = Acknowledge::default().accept(Acceptance::from_risks(&args.confirming.risks.accept));
     if let Some(file) = &args.confirming.encryption_key {
         request = request.recovery_key(RecoveryKey::read(file)?);
     }

@@ -36,9 +36,8 @@ use crate::{
 /// removed without its own vote, its secrets are deleted and every contract to which it is a party
 /// stops permanently.
 ///
-/// If you leave, the remaining members may become able to decrypt everything that you have stored.
-/// Your vote then needs --accept sole-decryptor. To stop releases and keep your share,
-/// use `cgs consent withdraw` instead.
+/// If you leave, the remaining members may become able to decrypt whatever you have stored without
+/// a lock. To stop releases and keep your share, use `cgs consent withdraw` instead.
 ///
 /// After the removal, the member's votes on open proposals no longer count. The service also generates
 /// a new ledger secret, which cannot be recovered with the removed member's share.

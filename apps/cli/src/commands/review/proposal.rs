@@ -7,7 +7,7 @@ use crate::{
     commands::proposal::show,
     context::{Context, Session},
     output::short,
-    support::{gate, review, voting::LoadedProposal},
+    support::{review, voting::LoadedProposal},
 };
 
 /// Returns the open proposal with this ID, unless the caller has voted on it. The inbox lists only the votes that the
@@ -32,7 +32,6 @@ pub(super) async fn show(proposal: &LoadedProposal, session: &Session, context: 
     } else {
         context.show(&(), || proposal.text(|section| !section.is_detail, session, context))?;
         proposal.warn(context);
-        gate::record_shown(&decision.findings, context)?;
         review::record_proposal(&decision.details.actions, session, context)?;
     }
     let Some(why) = decision.obstacle() else { return Ok(true) };

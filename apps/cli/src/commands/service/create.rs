@@ -136,7 +136,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     me.keep_profile_if(checks, context).await.inspect_err(hint)?;
     context.profiles()?.remember(&me.profile, DIRECTORY_FILE, &args.dir.canonicalize()?)?;
     let opening = quiet.online(async |session| {
-        activate::complete(&risks, false, &session.members().await?, session).await?;
+        activate::complete(&risks, &session.members().await?, session).await?;
         activate::complete_spare_key(session, &quiet).await?;
         open::run(session, &quiet).await?;
         wait_until_open(session, TaskError::Usage).await?;
@@ -172,7 +172,7 @@ async fn verify_own(
 ) -> Result {
     let reporting = context.for_step(&me.profile, Results::AsNotes);
     let verifying =
-        reporting.online(async |session| verify::accepting(&risks.accept, false, expected, session, &reporting).await);
+        reporting.online(async |session| verify::accepting(&risks.accept, expected, session, &reporting).await);
     let (assessment, report) = verifying.await?;
     let code = Some(me.code()?);
     let founder = assessment.members.iter().find(|member| registered_code(member) == code);

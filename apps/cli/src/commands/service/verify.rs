@@ -3,10 +3,10 @@ use std::path::PathBuf;
 use client::{
     Member, RecoveryRole,
     assessment::{
-        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
-        RESUME, RISK, SERVICE_KEY, Verdict, assess,
+        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS, RESUME,
+        SERVICE_KEY, Verdict, assess,
     },
-    custody::{Concern, CustodyReport, Risk, RiskFinding},
+    custody::{Concern, CustodyReport, Risk},
     protection::{Protection, ServiceProtection},
 };
 use itertools::Itertools;
@@ -92,8 +92,6 @@ pub(crate) struct ServiceVerifyArgs {
     /// TEE no longer causes exit code 12
     #[arg(long, value_name = "RISK", value_parser = risk_parser())]
     accept: Vec<Risk>,
-    #[arg(skip)]
-    requires_all_shares: bool,
     /// Whether the verification is a step of another command, which has already asked about the host.
     #[arg(skip)]
     is_step: bool,
@@ -112,17 +110,11 @@ pub(super) async fn run(args: &ServiceVerifyArgs, context: &Context) -> Result {
 /// Verifies the service against what the profile expects, as a step of another command.
 pub(crate) async fn accepting(
     risks: &[Risk],
-    requires_all_shares: bool,
     expected: &ExpectedPrograms,
     session: &Session,
     context: &Context,
 ) -> Result<(Assessment, CustodyReport)> {
-    let args = ServiceVerifyArgs {
-        accept: risks.to_vec(),
-        requires_all_shares,
-        is_step: true,
-        ..ServiceVerifyArgs::default()
-    };
+    let args = ServiceVerifyArgs { accept: risks.to_vec(), is_step: true, ..ServiceVerifyArgs::default() };
     verify(&args, expected, session, context).await
 }
 
@@ -138,12 +130,7 @@ async fn verify(
         invitation: invitation.as_ref(),
         build: args.expect_build.as_deref(),
     };
-    let assessing = Box::pin(assess(session, expectations, &expected.trusted, args.requires_all_shares));
-    let may_be_brief = args.is_step && !context.verbose;
-    let founders =
-        async { if may_be_brief { tasks::agreement::terms::presets::founders(session).await } else { Ok(None) } };
-    let (assessed, founders) = tokio::join!(assessing, founders);
-    let (mut assessment, protection, report) = assessed?;
+    let (mut assessment, protection, report) = Box::pin(assess(session, expectations, &expected.trusted)).await?;
     let judged = &assessment.judged;
     if judged.platform != VIRTUAL_PLATFORM
         && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)
@@ -157,21 +144,12 @@ async fn verify(
     for finding in &mut assessment.findings {
         finding.text = hints::finding(&finding.text, &finding.hints);
     }
-    let mut is_quorum_warned =
-        assessment.findings.iter().any(|finding| finding.what == QUORUMS && finding.level == Level::Warning);
-    if may_be_brief && has_passed && is_ordinary_without_tee(&assessment) {
+    if args.is_step && !context.verbose && has_passed && is_ordinary_without_tee(&assessment) {
         // A founder that is still alone has nobody else to be warned about.
-        let is_implied = needs_founder_to_decrypt(&assessment, &report, &founders?.unwrap_or_default(), session);
-        let warnings = further_warnings(&assessment.findings)
-            .filter(|finding| !is_implied || ![QUORUMS, RISK].contains(&finding.what));
-        let warnings = warnings.filter(|_| assessment.members.len() > 1);
+        let warnings = further_warnings(&assessment.findings).filter(|_| assessment.members.len() > 1);
         context.warn_each(warnings.map(|finding| one_line(&finding.text)));
-        is_quorum_warned &= !is_implied;
     } else {
         print(&assessment, &protection, &report, has_passed, context)?;
-    }
-    if is_quorum_warned && !args.requires_all_shares {
-        context.note("note: to make the threshold include your share, join or activate with --require-all-shares");
     }
     match outcome {
         Verdict::Verified => Ok((assessment, report)),
@@ -187,25 +165,6 @@ fn is_ordinary_without_tee(assessment: &Assessment) -> bool {
     assessment.judged.platform == VIRTUAL_PLATFORM
         && assessment.constitution == sandbox::DEFAULT_CONSTITUTION
         && assessment.members.iter().all(is_equal)
-}
-
-/// Returns whether the only risks are groups of share holders that include the founder. Without a TEE, the founder has run
-/// the first node, and so has had every key. A deposit still asks about a member that could decrypt it alone.
-fn needs_founder_to_decrypt(
-    assessment: &Assessment,
-    report: &CustodyReport,
-    founders: &[String],
-    session: &Session,
-) -> bool {
-    let others =
-        assessment.members.iter().filter(|member| session.me() != Some(&member.id) && !founders.contains(&member.id));
-    let is_known = |risk: &RiskFinding| {
-        risk.concern == Concern::SoleDecryptor || risk.concern.is_covered_by(Risk::VirtualPlatform)
-    };
-    // Any group of two or more then includes the founder.
-    others.count() <= 1
-        && report.quorums.sole_decryptors.iter().all(|decryptor| founders.contains(&decryptor.member))
-        && report.risks.iter().filter(|risk| risk.risk.is_some()).all(is_known)
 }
 
 /// Returns the warnings that do not follow from the host's power over a node without a TEE.
@@ -314,10 +273,9 @@ fn headline(assessment: &Assessment, weakness: Option<&str>, has_passed: bool) -
 /// Describes the most serious of the concerns that are not about the nodes' protection. Accepting a risk does not remove
 /// it, so accepted concerns count too.
 fn weakest_custody(concerns: &[Concern], keys: &client::custody::KeyHistory) -> Option<String> {
-    const BY_SEVERITY: [(Concern, &str); 12] = [
+    const BY_SEVERITY: [(Concern, &str); 11] = [
         (Concern::InvalidOrigin, "the origin of a service key is invalid"),
         (Concern::WrongRecoveryKey, "the recovery key registered for you is not your own"),
-        (Concern::SoleDecryptor, "one other member could decrypt your deposits alone"),
         (Concern::OldService, "the founder may be able to decrypt your deposits alone"),
         (Concern::StaleKey, "a key in use was readable by too few members"),
         (Concern::Unchecked, "the custody of your deposits could not be checked"),
@@ -435,11 +393,11 @@ mod tests {
     }
 
     #[test]
-    fn sole_decryptor_outweighs_a_transferable_key() {
+    fn old_service_outweighs_a_transferable_key() {
         let weakest = |concerns: &[Concern]| {
             weakest_custody(concerns, &client::custody::KeyHistory::default()).unwrap_or_default()
         };
-        assert!(weakest(&[Concern::TransferableKey, Concern::SoleDecryptor]).contains("decrypt your deposits alone"));
+        assert!(weakest(&[Concern::TransferableKey, Concern::OldService]).contains("decrypt your deposits alone"));
         assert!(weakest(&[Concern::UnattestedProgram, Concern::TransferableKey]).contains("transferable"));
         assert_eq!(weakest(&[Concern::VirtualPlatform]), "");
     }

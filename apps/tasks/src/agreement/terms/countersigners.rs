@@ -5,8 +5,8 @@ use protocol::terms::Terms;
 
 use crate::{Phrase, voting::check::unless_refused};
 
-const IS_PARTY: &str = " countersigns, so clean rooms and results wait for its agent";
-const IS_NO_PARTY: &str = " countersigns but is not a party. Clean rooms and results wait for its agent until it leaves the \
+const IS_PARTY: &str = " countersigns, so clean rooms and results wait for its machine";
+const IS_NO_PARTY: &str = " countersigns but is not a party. Clean rooms and results wait for its machine until it leaves the \
     contract, which ends the use of its data";
 
 /// Describes each countersigner that a contract with these terms has or would inherit, and each one that has left.

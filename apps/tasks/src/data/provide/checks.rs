@@ -118,7 +118,11 @@ pub(super) async fn readers(services: &ChosenServices, contract: &str, service: 
     let quorum = chain.current_epoch().map(|epoch| (epoch.threshold, &epoch.holders));
     let is_bound = chain.origins().any(|(_, origin)| origin.binding.is_some());
     let kek = services.grant.key.as_ref().map(|key| key.kek());
-    Ok(json!([contract, kek, services.allows_trusted_host, quorum, is_bound]))
+    let mut readers =
+        vec![json!(contract), json!(kek), json!(services.allows_trusted_host), json!(quorum), json!(is_bound)];
+    // The parts' keys may have been in the ledger before the first lock.
+    readers.extend(services.is_locked.then(|| json!("locked")));
+    Ok(readers.into())
 }
 
 /// Creates a local store, and checks that a folder contains neither that store nor the member's keys.

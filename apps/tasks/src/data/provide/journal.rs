@@ -307,7 +307,7 @@ impl Journal {
         self.record.was_raw = self.record.is_raw();
         self.record.granted = None;
         self.record.uncertain.clear();
-        self.record.scope = Value::Null;
+        self.forget_salt();
         let deleted = self.delete_unused(&[]).await;
         if deleted.is_ok() && !self.record.was_raw && self.record.exclusions.as_ref().is_none_or(Exclusions::is_empty) {
             fs::remove_file(&self.path).map_err(TaskError::file(&self.path))?;
@@ -316,6 +316,12 @@ impl Journal {
             self.save()?;
         }
         deleted
+    }
+
+    /// Destroys what the parts' keys are derived from, once the record is saved.
+    pub(super) fn forget_salt(&mut self) {
+        self.record.scope = Value::Null;
+        self.record.salt = [0; 32];
     }
 
     fn note_leftovers(&mut self) {

@@ -102,6 +102,10 @@ impl<'a> Removal<'a> {
     pub fn run(&self) -> BoxFuture<'_, Result<Deleted>> {
         Box::pin(async move {
             let Self { name, owner, .. } = *self;
+            for holder in self.lineage.holders(name, owner).unwrap_or_default() {
+                // The deletion below repeats this, and reports a failure.
+                let _ = destroy_salt(holder, name, owner);
+            }
             // The withdrawals come first, so that they wait neither for the store nor for an upload.
             owner.service.withdraw_access(&self.withdrawals).await?;
             let deleted = delete_objects(&self.lineage, name, self.is_table, owner).await?;
@@ -124,6 +128,12 @@ pub fn delete_withdrawn<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'
         }
         delete_objects(&Lineage::read(contract, service).await?, name, true, owner).await
     })
+}
+
+fn destroy_salt(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
+    let mut journal = Journal::open(contract, name, owner)?;
+    journal.forget_salt();
+    journal.save()
 }
 
 async fn delete_objects(lineage: &Lineage, name: &str, is_table: bool, owner: &Owner<'_>) -> Result<Deleted> {

@@ -15,7 +15,7 @@ pub(super) async fn describe_and_check<'a>(
     let plan = ProposalPlan::read(actions, visit.service()).await?;
     let replayable = tasks::policies::nonce::warnings(actions, visit.service()).await?;
     let findings = plan.findings.iter().cloned().chain(replayable.into_iter().map(ProposalFinding::warning));
-    let shown = findings.filter(|finding| !finding.is_error() && !finding.is_implied);
+    let shown = findings.filter(|finding| !finding.is_error());
     words.warnings.extend(shown.map(|finding| finding_sentence(&finding)));
     Ok((words, plan))
 }

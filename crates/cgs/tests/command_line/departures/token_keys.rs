@@ -46,7 +46,7 @@ fn setup_stores_verified_keys_in_vault() {
 
     let from_issuer = format!("{SETUP} {VIRTUAL} --keys-from-issuer");
     owner.run_line(&from_issuer).expect_exit(13);
-    let accepted = owner.run_json(&format!("{from_issuer} --accept sole-decryptor"));
+    let accepted = owner.run_json(&format!("{from_issuer} --accept unlocked-key"));
     assert_eq!(accepted["vault"]["authConfig"]["oidc_discovery_url"], "https://tokens.example/cgs");
 }
 
@@ -58,7 +58,7 @@ fn setup_lets_clouds_fetch_only_keys_that_owner_hosts() {
     let setup = format!("data setup trial {VIRTUAL}");
     let refused = owner.run_line(&setup).expect_exit(13);
     assert!(refused.contains("--host-keys") && !refused.contains("aws iam"), "{refused}");
-    owner.run_json(&format!("{setup} --accept sole-decryptor"));
+    owner.run_json(&format!("{setup} --accept unlocked-key"));
 
     owner.run_json(&format!("{setup} --host-keys site"));
     let hosted: Value = serde_json::from_slice(&fs::read(owner.directory.join("site/keys")).unwrap()).unwrap();

@@ -157,7 +157,6 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     let join = format!("join ada-invitation.json {options}");
     let joined = ada.run_json(&join);
     assert_eq!(ada.run_json(&join), joined);
-    ada.expect(&format!("{join} --require-all-shares"), 13, "already active");
     assert_eq!(ada.paste("ls .config/cgs/.keys/*spare*").out.lines().count(), 1);
     assert_eq!(ada.online("ada", async |service| service.recoveries().await).rehearsals.len(), 2);
 
@@ -168,7 +167,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     assert_eq!(waiting["openProposals"][0]["waitingFor"], json!(["ada"]));
     helio.expect(&invite, 0, "run this command again");
     helio.expect("member invite birch --file birch.json", 1, "still open");
-    assert!(ada.approve("").expect_exit(0).contains("could be decrypted without you by"));
+    ada.approve("").expect_exit(0);
     helio.run_json("member invite birch.pem");
     helio.send("birch-invitation.json", &birch);
     let join = format!("join birch-invitation.json {options}");
@@ -179,15 +178,13 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     birch.expect(&swapped, 13, "no --code matches");
     birch.expect(&format!("{join} --code ada={code} --code cedar={code}"), 13, "no member cedar");
     assert!(!birch.profiles.join("birch").exists());
-    birch.expect(&format!("{join} --verbose"), 13, "could be decrypted without you by");
+    birch.expect(&format!("{join} --verbose"), 13, "can be read, by any 2 of");
     for _ in 0..2 {
-        let line = format!("{join} --code ada={code} --require-all-shares --verbose");
-        let said = birch.run_line(&line).expect_exit(0);
-        assert!(!said.contains("without you") && !said.contains("any 2 of"), "{said}");
+        birch.run_line(&format!("{join} --code ada={code}")).expect_exit(0);
     }
     let report = birch.run_json(&format!("service verify {TRUST}"));
-    assert_eq!(report["quorums"]["current"]["threshold"], 3);
-    helio.expect("service info", 0, "3 of 3 active");
+    assert_eq!(report["quorums"]["current"]["threshold"], 2);
+    helio.expect("service info", 0, "2 of 3 active");
 
     let (second, options) = founder();
     ada.expect("join --name ada", 0, "--profile with a new name");
@@ -315,18 +312,4 @@ fn d156_machine_below_the_baseline_creates_no_key_until_the_risk_is_accepted() {
     node.start_in_guest_with(&["--measurement", &measurement]);
     assert_eq!(helio.run_json(&accepting)["status"], "Open");
     helio.expect("service verify", 0, "exposed to AMD-SB-3059");
-}
-
-#[test]
-#[ignore = "slow"]
-fn invite_warns_before_it_votes_on_an_open_admission() {
-    let (_scratch, _node, founder) = crate::support::open_service();
-    let ada = founder.with_member("ada");
-    let birch = crate::support::TestUser::new(&founder.directory, "profiles-birch");
-    let request = birch.run_json("join --name birch");
-    let invite = format!("member invite birch.pem --code {}", request["code"].as_str().unwrap());
-    for member in [&founder, &ada] {
-        let said = member.run_line(&invite).expect_exit(0);
-        assert!(said.contains("could be decrypted without you by"), "{said}");
-    }
 }

@@ -6,7 +6,7 @@ use client::custody::Risk;
 use serde_json::json;
 
 use super::{BIRCH_KEYS, Consortium, succeed};
-use crate::support::{CommandOutput, write_keys};
+use crate::support::CommandOutput;
 
 const SECRET: &str = "synthetic-secret-of-birch";
 
@@ -92,9 +92,6 @@ impl Consortium {
             let output = self.attempt(deposit, accepted);
             assert_eq!(output.code, 0, "{}: {output:#?}", deposit.command);
             assert!(self.recorder.has_seen(&deposit.secret), "{}", deposit.command);
-            if deposit.command.contains(" study ") {
-                assert!(output.err.contains("study has no result review"), "{output:#?}");
-            }
         }
     }
 
@@ -129,7 +126,7 @@ fn node_without_tee_stops_every_deposit_of_a_profile_that_has_not_accepted_it() 
     let deposits = consortium.deposits();
     consortium.assert_refused(&deposits[..1], &[], 12, "`cgs service verify`, and then run `cgs service acknowledge`");
     consortium.assert_only_acceptance_lifts(&deposits, Risk::VirtualPlatform, 12);
-    let verify = "service verify --accept virtual-platform --accept sole-decryptor";
+    let verify = "service verify --accept virtual-platform";
     let steps = [verify, "service acknowledge", "contract show study"];
     succeed(&consortium.birch, &steps);
     succeed(&consortium.birch, &["secret put study later --file text.json"]);
@@ -148,7 +145,7 @@ fn unattested_program_stops_every_deposit() {
     let mut others = Risk::ALL.to_vec();
     others.retain(|risk| ![Risk::UnattestedProgram, Risk::VirtualPlatform].contains(risk));
     consortium.assert_refused(&deposits, &others, 12, "--accept unattested-program");
-    consortium.assert_sent(&deposits, &[Risk::UnattestedProgram, Risk::ExistingContract]);
+    consortium.assert_sent(&deposits, &[Risk::UnattestedProgram, Risk::ExistingContract, Risk::UnlockedKey]);
 }
 
 #[test]
@@ -159,41 +156,6 @@ fn automatic_approval_stops_every_deposit() {
     consortium.founder.decide("option enable autoapprove-cleanroompolicy-proposal");
     consortium.join("");
     consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::CustomRules, 13);
-}
-
-#[test]
-#[ignore = "slow"]
-fn founder_with_the_only_share_stops_every_deposit() {
-    let consortium = Consortium::found();
-    consortium.decide_study_alone();
-    consortium.join("--no-recovery-share");
-    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::SoleDecryptor, 13);
-}
-
-#[test]
-#[ignore = "slow"]
-fn recovery_key_of_somebody_else_stops_every_deposit() {
-    let consortium = Consortium::found();
-    consortium.decide_study_alone();
-    write_keys("other", &consortium.founder.directory);
-    // With its own private key, Birch would find the mismatch, and could not join.
-    fs::remove_file(consortium.birch.directory.join("birch_enc_privk.pem")).unwrap();
-    consortium.join("--encryption-key other_enc_pubk.pem");
-    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::SoleDecryptor, 13);
-}
-
-#[test]
-#[ignore = "slow"]
-fn stale_ca_key_stops_deposits_into_its_contract() {
-    let consortium = Consortium::found();
-    consortium.decide_study_alone();
-    consortium.founder.decide("ca enable study");
-    consortium.founder.online("me", async |service| service.generate_authority_key("study").await);
-    consortium.join("");
-    let mut deposits = consortium.deposits();
-    deposits.retain(|deposit| deposit.command.contains(" study "));
-    assert_eq!(deposits.len(), 4);
-    consortium.assert_only_acceptance_lifts(&deposits, Risk::SoleDecryptor, 13);
 }
 
 #[test]
@@ -230,7 +192,8 @@ fn unseen_contract_stops_deposits_until_it_and_its_policy_are_shown() {
 fn second_profile_inherits_only_signed_acceptances() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
-    consortium.join("--no-recovery-share");
+    consortium.founder.decide("option enable autoapprove-cleanroompolicy-proposal");
+    consortium.join("");
     let birch = &consortium.birch;
     let put = |profile: &str, options: &str| {
         birch.run_line(&format!(
@@ -238,33 +201,15 @@ fn second_profile_inherits_only_signed_acceptances() {
         ))
     };
     succeed(birch, &[&format!("login laptop --invitation birch.json {BIRCH_KEYS}")]);
-    put("birch", "--accept sole-decryptor").expect_exit(0);
+    put("birch", "--accept custom-rules").expect_exit(0);
     for profile in ["birch", "laptop"] {
         let said = put(profile, "").expect_exit(13);
-        assert!(said.contains("--accept sole-decryptor"), "{said}");
+        assert!(said.contains("--accept custom-rules"), "{said}");
         // A digest accepts exactly the causes that were listed with it.
         let digest = said.split_whitespace().last().unwrap();
         put(profile, &format!("--accept {}", "0".repeat(digest.len()))).expect_exit(13);
         put(profile, &format!("--accept {digest}")).expect_exit(0);
     }
-    succeed(birch, &["--profile birch service acknowledge --accept sole-decryptor"]);
+    succeed(birch, &["--profile birch service acknowledge --accept custom-rules"]);
     put("laptop", "").expect_exit(0);
-}
-
-#[test]
-#[ignore = "slow"]
-fn d126_vote_and_contract_name_the_member_that_reads_first() {
-    let consortium = Consortium::found();
-    consortium.join("");
-    let create = "contract create study --file text.json --party member0 --party birch \
-                  --reviewer member0 --reviewer birch --recipient birch";
-    succeed(&consortium.founder, &[create, "contract propose study --vote"]);
-    // Birch has accepted a host without a TEE, which implies this risk (D169).
-    assert!(!consortium.birch.run_line("proposal show study").expect_exit(0).contains("hosts the nodes"));
-    for line in ["proposal show study", "review study", "contract show study"] {
-        let said = consortium.birch.run_line(&format!("{line} --verbose")).expect_exit(0);
-        assert!(said.contains("If member0 hosts the nodes"), "{line}: {said}");
-    }
-    let said = consortium.founder.run_line("contract show study --verbose").expect_exit(0);
-    assert!(said.contains("note: you review the results of study first"), "{said}");
 }

@@ -223,7 +223,7 @@ fn transferable_key_stops_every_interface() {
     consortium.log_in();
     succeed(
         &consortium.birch,
-        &["service verify --accept unattested-program --accept sole-decryptor", "member activate"],
+        &["service verify --accept unattested-program --accept unlocked-key", "member activate"],
     );
     consortium.show_study();
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unproven-custody", "Service key");
@@ -231,16 +231,7 @@ fn transferable_key_stops_every_interface() {
 
 #[test]
 #[ignore = "slow"]
-fn founder_with_the_only_share_stops_every_interface() {
-    let consortium = with_study();
-    consortium.join("--no-recovery-share");
-    consortium.show_study();
-    consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "sole-decryptor", "One member alone");
-}
-
-#[test]
-#[ignore = "slow"]
-fn stale_key_stops_every_interface_and_is_in_the_inbox() {
+fn stale_key_is_in_the_inbox_and_the_verification() {
     let consortium = with_study();
     let founder = &consortium.founder;
     founder.decide("ca enable study");
@@ -250,7 +241,7 @@ fn stale_key_stops_every_interface_and_is_in_the_inbox() {
     let inbox = consortium.birch.run_line("status --verbose").expect_exit(0);
     assert!(inbox.contains("replace: the CA key of contract study"), "{inbox}");
     assert!(inbox.contains("cgs ca rotate study --compromised"), "{inbox}");
-    consortium.assert_only_acceptance_passes(STUDY_DEPOSITS, "sole-decryptor", "Stale key");
+    assert!(consortium.birch.run_line("service verify --accept virtual-platform").expect_exit(0).contains("is stale"));
 }
 
 #[test]
@@ -356,14 +347,14 @@ fn agent_applies_the_gate_to_service_in_request_headers() {
 
 #[test]
 #[ignore = "slow"]
-fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
+fn vote_for_custom_rules_needs_acceptance() {
     let consortium = with_study();
     consortium.join("");
-    let proposed = consortium.founder.run_json("service set recovery-threshold 1 --vote");
+    let proposed = consortium.founder.run_json("option enable autoapprove-constitution-proposal --vote");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
     let ballot = format!("/proposals/{id}/ballots/vote_accept");
     let refused = consortium.serve(Interface::Agent).client("lea").call("POST", &ballot, &json!({}), &[]);
-    assert!(refused.status == 403 && refused.text.contains("sole-decryptor"), "{refused:#?}");
+    assert!(refused.status == 403 && refused.text.contains("custom-rules"), "{refused:#?}");
     assert!(refused.text.contains(&format!("/ui/proposals/{id}")), "{refused:#?}");
 
     let server = consortium.serve(Interface::WebUi);
@@ -385,6 +376,7 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
 fn user_of_agent_reads_governance_and_passes_the_gate() {
     let consortium = with_study();
     let founder = &consortium.founder;
+    founder.decide("option enable autoapprove-cleanroompolicy-proposal");
     let keys = json!({"issuer": "https://login.microsoftonline.com/{tenantid}/v2.0"});
     let issuer = crate::sign_in::Issuer::with_published_keys(founder, &keys);
     crate::sign_in::vote(founder, "Microsoft Entra ID");
@@ -397,7 +389,7 @@ fn user_of_agent_reads_governance_and_passes_the_gate() {
     let members = client.call("GET", "/members", &json!({}), &headers);
     assert_eq!(members.status, 200, "{members:#?}");
     let refused = client.call("PUT", "/contracts/study/secrets/key", &json!({ "value": SECRET }), &headers);
-    assert!(refused.status == 403 && refused.text.contains("sole-decryptor"), "{refused:#?}");
+    assert!(refused.status == 403 && refused.text.contains("RiskNotAccepted"), "{refused:#?}");
     assert!(refused.text.contains(RISKS_PAGE), "{refused:#?}");
     assert!(!founder.run_line("secret list study").expect_exit(0).contains("_key"));
 }

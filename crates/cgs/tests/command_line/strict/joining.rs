@@ -62,7 +62,7 @@ fn activation_refuses_a_recovery_key_of_somebody_else() {
     let [own, safe] = ["birch_enc_privk.pem", "safe.pem"].map(|file| birch.directory.join(file));
     fs::rename(own, safe).unwrap();
     succeed(birch, &[VERIFY]);
-    let said = birch.run_line("member activate --encryption-key safe.pem --accept sole-decryptor").expect_exit(13);
+    let said = birch.run_line("member activate --encryption-key safe.pem").expect_exit(13);
     assert!(said.contains("recovery key"), "{said}");
     assert_eq!(status(birch)["status"], "Accepted");
     assert!(!birch.directory.join("birch_spare_privk.pem").exists());
@@ -128,12 +128,18 @@ fn proposer_is_warned_of_a_policy_file_without_a_nonce() {
 
 #[test]
 #[ignore = "slow"]
-fn require_all_shares_binds_later_activations() {
+fn stored_choice_of_all_shares_binds_later_activations() {
     let consortium = Consortium::found();
     let Consortium { founder, birch, .. } = &consortium;
     consortium.invite("");
     consortium.log_in();
-    succeed(birch, &[VERIFY, "member activate --require-all-shares"]);
+    succeed(birch, &[VERIFY]);
+    // Version 0.4 sent this acknowledgement.
+    birch.online("birch", async |service| {
+        let payload = json!({"stateDigest": service.update_state_digest().await?, "requireAllShares": true});
+        let (path, body) = service.sign(client::MemberRequest::Acknowledgement(&payload.to_string())).await?;
+        service.connection().post(&path, body).await.map(drop)
+    });
     write_keys("cedar", &founder.directory);
     succeed(founder, &["member add cedar --cert cedar_cert.pem --vote"]);
     birch.approve("").expect_exit(0);

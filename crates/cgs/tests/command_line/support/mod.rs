@@ -271,7 +271,7 @@ impl TestUser {
 /// Verifies the service, accepts the risk of its platform and activates the member, who creates no spare key.
 async fn activate(service: &Service) -> client::Result<()> {
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation: None, build: None };
-    let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default(), false).await?;
+    let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default()).await?;
     let risks = [Risk::VirtualPlatform, Risk::UnattestedProgram];
     service.record_verification(&assessment, &report, None, &risks).await?;
     service.activate(&assessment.judged).await?.unwrap();

@@ -6,30 +6,16 @@ use std::{
 };
 
 use connection::files;
-use crypto::{PublicKey, hpke};
-use protocol::countersigning::{ChainStatus, Checkpoint, Position, Successor};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-
-use super::{Divergence, Lineage, Role, State, Verdict};
-use crate::{
-    AccessWithdrawal, ClientError, Result,
-    custody::Condition,
-    file_identity,
-    pin::{PIN_FILE, Pin, PinFile},
+use crypto::PublicKey;
+use protocol::{
+    countersigning::{ChainStatus, Checkpoint, Position},
+    locks::KeyedCheckpoint,
 };
 
-const STATE_FILE: &str = "countersigning.json";
+use super::{Divergence, Lineage, Role, State, Verdict};
+use crate::{AccessWithdrawal, Result, countersigning::Approvals, custody::Exposure, file_identity};
 
-/// What a successor takes over, besides the withdrawals.
-#[derive(Serialize, Deserialize)]
-struct Inheritance {
-    #[serde(flatten)]
-    lineage: Lineage,
-    /// Votes add no link to the chain, so only a receipt reveals a copy that lacks them.
-    #[serde(default)]
-    pins: Vec<Pin>,
-}
+const STATE_FILE: &str = "countersigning.json";
 
 #[derive(Debug)]
 pub(crate) struct StateFile {
@@ -92,71 +78,9 @@ impl StateFile {
         })
     }
 
-    /// Durably stops signing in favour of the key `to`, if the profile follows `chain` or has already done so. The
-    /// successor inherits the profile's pinned receipts.
-    pub(crate) fn hand_over(&self, chain: &ChainStatus, member: &str, to: &PublicKey) -> Result<Option<Successor>> {
-        let first = &chain.contract_id;
-        let pins = self.pin_file().all()?;
-        let public_key = to.to_pem();
-        let moved = Role::Moved(public_key.clone());
-        let inheritance = self.update(|state| {
-            let lineage = state.lineages.get_mut(first)?;
-            if lineage.is_active() && lineage.follows(chain, member) {
-                lineage.position.get_or_insert(chain.links.last()?.position.clone());
-                lineage.learn_contracts(chain);
-                lineage.role = moved.clone();
-            }
-            let lineage = Some(lineage.clone()).filter(|lineage| lineage.role == moved)?;
-
-            let position = lineage.position.clone()?;
-            Some((position, json!([Inheritance { lineage, pins }, Vec::from_iter(state.in_force())]).to_string()))
-        })?;
-        let seal = |(position, plain): (Position, String)| {
-            let state = hex::encode(hpke::seal(to, first.as_bytes(), plain.as_bytes())?);
-            Ok(Successor { position, state, public_key })
-        };
-        inheritance.map(seal).transpose()
-    }
-
     /// Adds to what a successor inherits.
-    pub(crate) fn add_exposures(&self, first: &str, exposures: BTreeSet<Condition>) -> Result<()> {
+    pub(crate) fn add_exposures(&self, first: &str, exposures: BTreeSet<Exposure>) -> Result<()> {
         self.change(first, |own| own.exposures.extend(exposures))
-    }
-
-    /// Applies a last link that the service has recorded. Returns whether the profile has now taken over, which it does once.
-    pub(crate) fn receive(&self, first: &str, successor: Option<&Successor>) -> Result<bool> {
-        self.change(first, |own| match successor {
-            Some(next) => own.has_ended |= own.role == Role::Moved(next.public_key.clone()),
-            None => (own.role, own.has_ended) = (Role::Left, true),
-        })?;
-        let Some(next) = successor.filter(|_| self.path.exists()) else {
-            return Ok(false);
-        };
-        self.update(|state| {
-            let Some(own) = state.lineages.get_mut(first).filter(|lineage| lineage.role == Role::Successor) else {
-                return Ok(false);
-            };
-            let key = self.key(&own.key_id)?;
-            if key.public().to_pem() != next.public_key {
-                return Ok(false);
-            }
-            let plain = hpke::open(&key, first.as_bytes(), &hex::decode(&next.state).unwrap_or_default())?;
-            let (Inheritance { lineage: inherited, pins }, withdrawals): (Inheritance, Vec<AccessWithdrawal>) =
-                serde_json::from_slice(&plain).map_err(|why| ClientError::malformed("the last link", why))?;
-            self.pin_file().inherit(&pins)?;
-            let key_id = own.key_id.clone();
-            let is_restored = own.is_restored;
-            *own = Lineage { key_id, is_restored, role: Role::Countersigner, has_ended: false, ..inherited };
-            for withdrawal in &withdrawals {
-                state.change_kept(withdrawal, |kept| (kept.decisions, kept.process) = (kept.decisions + 1, 0));
-            }
-            Ok(true)
-        })?
-    }
-
-    /// Durably stops signing for a lineage that the profile has a role in.
-    pub(crate) fn leave(&self, first: &str) -> Result<()> {
-        self.change(first, |lineage| lineage.role = Role::Left)
     }
 
     /// Signs a text with a lineage's key, if the profile has one.
@@ -220,32 +144,50 @@ impl StateFile {
         })
     }
 
-    /// Decides on each chain. The new positions are durable before anything is signed.
+    /// Decides on each chain. The new positions are durable before anything is signed or unlocked.
     pub(crate) fn sign<'a>(
         &self,
         before: &State,
         chains: &'a [ChainStatus],
-        member: &str,
+        (member, approvals): (&str, &Approvals),
         now: i64,
-    ) -> Result<Vec<(&'a ChainStatus, Verdict, Option<Checkpoint>)>> {
-        let decided: Vec<_> = self.update(|state| {
-            let decide = |chain| Some((chain, state.decide(before, chain, member, now)?));
-            chains.iter().filter_map(decide).collect()
-        })?;
-        let mut signed = Vec::new();
-        for (chain, (verdict, end)) in decided {
-            let lineage = before.lineages.get(&chain.contract_id).filter(|_| verdict == Verdict::Signed);
-            let key = lineage.map(|lineage| self.key(&lineage.key_id)).transpose()?;
-            signed.push((chain, verdict, key.map(|key| Checkpoint::sign(&key, &chain.contract_id, end)).transpose()?));
-        }
-        Ok(signed)
+    ) -> Result<Vec<(&'a ChainStatus, Verdict, Option<KeyedCheckpoint>)>> {
+        self.update(|state| {
+            let mut decided = Vec::new();
+            for chain in chains {
+                let first = &chain.contract_id;
+                let approval = approvals.get(first).copied();
+                let Some((verdict, end)) = state.decide(before, chain, member, now, approval != Some(None)) else {
+                    continue;
+                };
+                let Some(lineage) = state.lineages.get(first).filter(|_| verdict == Verdict::Signed) else {
+                    decided.push((chain, verdict, None));
+                    continue;
+                };
+                let key = self.key(&lineage.key_id)?;
+                // This checkpoint may only confirm a withdrawal or the last one before the contract's end.
+                let is_closed = state.has_withdrawn_consent(first) || chain.valid_until.is_some_and(|end| end <= now);
+                let unlock = self.change_keyring(first, |keyring| {
+                    if let Some(current) = chain.locks.as_ref().and_then(|locks| locks.current.as_ref()) {
+                        keyring.keep_only(current);
+                    }
+                    // A profile that has lost its keyring reports every key as missing.
+                    let custody =
+                        if keyring.approved.is_some() { approval.flatten() } else { Some(Default::default()) };
+                    let custody = custody.filter(|_| chain.locks.is_some() && !is_closed);
+                    custody.map(|custody| keyring.unlock(&key, chain, custody)).transpose()
+                })?;
+                let has_values = unlock.as_ref().is_some_and(|unlock| !unlock.results.is_empty());
+                if has_values || chain.unsigned_links(member).next().is_some() {
+                    let checkpoint = Checkpoint::sign(&key, first, end)?;
+                    decided.push((chain, verdict, Some(KeyedCheckpoint { checkpoint, unlock })));
+                }
+            }
+            Ok(decided)
+        })?
     }
 
-    fn pin_file(&self) -> PinFile {
-        PinFile::new(self.path.with_file_name(PIN_FILE))
-    }
-
-    fn change(&self, first: &str, change: impl FnOnce(&mut Lineage)) -> Result<()> {
+    pub(super) fn change(&self, first: &str, change: impl FnOnce(&mut Lineage)) -> Result<()> {
         self.update_if_present(|state| state.lineages.get_mut(first).map_or((), change))
     }
 
@@ -253,7 +195,7 @@ impl StateFile {
         if self.path.exists() { self.update(change) } else { Ok(()) }
     }
 
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T> {
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T> {
         let _lock = files::lock(&self.path.with_extension("lock"))?;
         let before = self.read()?;
         let mut state = before.clone();

@@ -1,3 +1,4 @@
+mod locks;
 mod moving;
 mod restores;
 
@@ -50,6 +51,7 @@ impl Profile {
             }],
             links,
             lacks_withdrawal: false,
+            locks: None,
         }
     }
 
@@ -60,9 +62,13 @@ impl Profile {
 
     fn answer(&self, before: &State, copy: ChainStatus, now: i64) -> Option<Verdict> {
         let copies = [copy];
-        let (_, verdict, checkpoint) = self.file.sign(before, &copies, "me", now).unwrap().pop()?;
+        let (_, verdict, checkpoint) = self.file.sign(before, &copies, ("me", &BTreeMap::new()), now).unwrap().pop()?;
         assert_eq!(checkpoint.is_some(), verdict == Verdict::Signed);
         Some(verdict)
+    }
+
+    fn offer(&self) -> SuccessorKeys {
+        self.file.offer("c", &["c".into()]).unwrap().unwrap()
     }
 
     fn lineage(&self) -> Lineage {

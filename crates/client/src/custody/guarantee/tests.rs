@@ -1,7 +1,9 @@
+use std::collections::BTreeSet;
+
 use super::*;
 
 fn key(seqno: u64, is_current: bool) -> KeyStatus {
-    KeyStatus { name: "rows".into(), seqno, is_current, is_countersigned: true, is_tied: true }
+    KeyStatus { name: "rows".into(), seqno, is_current, is_countersigned: true, is_locked: true, is_tied: true }
 }
 
 fn standing(keys: Vec<KeyStatus>) -> Standing {
@@ -15,17 +17,18 @@ fn standing(keys: Vec<KeyStatus>) -> Standing {
 }
 
 fn line(standing: &Standing) -> String {
-    Guarantee { gaps: countersigning_gaps(standing), quorums: None }.to_string()
+    Guarantee { gaps: countersigning_gaps(standing), has_tee: true }.to_string()
 }
 
 #[test]
 fn d183_only_the_countersigning_profile_says_that_the_guarantee_holds() {
     assert_eq!(line(&standing(vec![key(5, false), key(9, true)])), "the guarantee holds for your data");
     for (signer, expected) in [
-        (Signer::Nobody, "does not hold, because a copy of the service would ignore"),
+        (Signer::Nobody, "does not hold, because your data is not locked"),
         (Signer::OtherProfile, "cannot be confirmed, because another profile"),
         (Signer::Restored, "does not hold, because this profile appears to have been restored"),
-        (Signer::OtherProfile, "leave the contract with your spare key"),
+        (Signer::OtherProfile, "name a successor with your spare key"),
+        (Signer::Unapproved, "its constitution or your vote has changed"),
         (Signer::Restored, "withdrawals since the backup, and then give your consent again"),
         (Signer::OtherCopy, "cannot be confirmed, because the service lacks"),
         (Signer::Left, "cannot be confirmed, because you have left"),
@@ -38,7 +41,7 @@ fn d183_only_the_countersigning_profile_says_that_the_guarantee_holds() {
 
 #[test]
 fn d183_deleted_key_is_judged_after_every_step_that_can_still_be_taken() {
-    let earlier = KeyStatus { is_countersigned: false, ..key(5, false) };
+    let earlier = KeyStatus { is_locked: false, ..key(5, false) };
     let untied = KeyStatus { is_tied: false, ..key(9, true) };
     let both = line(&standing(vec![earlier.clone(), untied]));
     assert!(both.contains("does not hold for rows, because you allowed a trusted host"), "{both}");
@@ -50,18 +53,18 @@ fn d183_deleted_key_is_judged_after_every_step_that_can_still_be_taken() {
 fn d183_current_keys_are_called_protected_only_if_every_gap_concerns_earlier_ones() {
     let earlier = KeyStatus { is_countersigned: false, is_tied: false, ..key(5, false) };
     for (current, exposure, expected) in [
-        (Some(key(9, true)), Condition::Countersigning, true),
-        (Some(key(9, true)), Condition::Policy, true),
-        (Some(key(9, true)), Condition::CleanRoom, false),
-        (Some(key(9, true)), Condition::Quorum, false),
-        (Some(KeyStatus { is_tied: false, ..key(9, true) }), Condition::Policy, false),
-        (None, Condition::Countersigning, false),
+        (Some(key(9, true)), Exposure::Countersigning, true),
+        (Some(key(9, true)), Exposure::Policy, true),
+        (Some(key(9, true)), Exposure::CleanRoom, false),
+        (Some(key(9, true)), Exposure::Service, false),
+        (Some(KeyStatus { is_tied: false, ..key(9, true) }), Exposure::Policy, false),
+        (None, Exposure::Countersigning, false),
     ] {
         let keys = current.into_iter().chain([earlier.clone()]).collect();
         let standing = Standing { exposures: [exposure].into(), ..standing(keys) };
         let mut gaps = countersigning_gaps(&standing);
         note_current_keys(&mut gaps, &standing);
-        let line = Guarantee { gaps, quorums: None }.to_string();
+        let line = Guarantee { gaps, has_tee: true }.to_string();
         assert_eq!(line.contains("Your current keys are protected"), expected, "{line}");
     }
 }
@@ -75,11 +78,14 @@ fn d183_limits_never_hold_again_for_keys_from_before_a_restore() {
 
 #[test]
 fn d183_exposure_counts_although_the_service_shows_none() {
-    for condition in
-        [Condition::Service, Condition::CleanRoom, Condition::Quorum, Condition::Countersigning, Condition::Policy]
-    {
-        let exposed = Standing { exposures: [condition].into(), ..standing(vec![key(9, true)]) };
-        let guarantee = Guarantee { gaps: countersigning_gaps(&exposed), quorums: None };
+    for (exposure, condition) in [
+        (Exposure::Service, Condition::Service),
+        (Exposure::CleanRoom, Condition::CleanRoom),
+        (Exposure::Policy, Condition::CleanRoom),
+        (Exposure::Countersigning, Condition::Countersigning),
+    ] {
+        let exposed = Standing { exposures: [exposure].into(), ..standing(vec![key(9, true)]) };
+        let guarantee = Guarantee { gaps: countersigning_gaps(&exposed), has_tee: true };
         assert!(!guarantee.holds() && guarantee.lacks(condition));
         assert_eq!(serde_json::json!(guarantee)["missing"], serde_json::json!(condition));
     }
@@ -93,8 +99,7 @@ fn d183_accepted_risk_is_a_gap_and_advice_is_none() {
         (Concern::Unchecked, Some(Condition::Service)),
         (Concern::UnidentifiedCleanRoom, Some(Condition::CleanRoom)),
         (Concern::UnrestrictedVerifier, Some(Condition::CleanRoom)),
-        (Concern::SoleDecryptor, Some(Condition::Quorum)),
-        (Concern::UnreviewedResults, None),
+        (Concern::NoSay, None),
     ] {
         let finding = RiskFinding { is_accepted: true, ..RiskFinding::new(concern, "why") };
         assert_eq!(finding_gap(&finding).map(|gap| gap.condition), expected, "{concern:?}");
@@ -106,24 +111,10 @@ fn d183_only_risks_that_no_later_check_can_dispel_are_recorded() {
     let concerns = [
         Concern::UnattestedProgram,
         Concern::ExistingContract,
-        Concern::QuorumWithoutOwner,
         Concern::AutomaticApproval,
         Concern::UnrestrictedVerifier,
-        Concern::SoleDecryptor,
+        Concern::UnlockedKey,
     ];
-    let broken = Condition::broken_by(&concerns.map(|concern| RiskFinding::new(concern, "why")));
-    assert_eq!(broken, [Condition::Service, Condition::CleanRoom, Condition::Quorum]);
-}
-
-#[test]
-fn d183_line_names_the_quorums_that_do_not_need_the_owner() {
-    let names = Names::chosen(["me", "ada", "cedar"].map(|id| (id.to_owned(), id.to_owned())).into());
-    let groups = |threshold| {
-        let participants = ["ada", "cedar", "me"].map(str::to_owned).into();
-        let quorum = Quorum { threshold, participants, owners: Vec::new() };
-        QuorumList::without("me", [quorum.clone(), quorum].into_iter()).describe(&names)
-    };
-    assert_eq!(groups(3), None);
-    let line = Guarantee { gaps: Vec::new(), quorums: groups(2) }.to_string();
-    assert!(line.ends_with("can be recovered without you by ada, cedar together"), "{line}");
+    let broken = Exposure::caused_by(&concerns.map(|concern| RiskFinding::new(concern, "why")));
+    assert_eq!(broken, [Exposure::Service, Exposure::CleanRoom]);
 }

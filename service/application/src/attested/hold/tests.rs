@@ -1,5 +1,7 @@
 //! Tests that the host's clock neither resets a countersigned limit nor stops a contract (D178).
 
+mod locks;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use crypto::{Curve, SigningKey};
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::void_postdated;
 use crate::{
-    attested::{AttestedContext, Caches, release::inconsistency},
+    attested::{AttestedContext, Caches, PendingRelease, release::inconsistency},
     countersigning::{post_checkpoint, status},
     records::{BUDGETS, COSE_HISTORY, MEMBERS_ACKS, RELEASES},
     secrets::get_secret,
@@ -126,7 +128,8 @@ impl Host {
             assert_eq!(audit.writes().map(BUDGETS), self.tx.writes().map(BUDGETS));
         }
         self.commit();
-        if let Err(why) = outcome.and_then(|outcome| outcome.into_parts()) {
+        let finish = |(_, release): (_, Option<PendingRelease>)| release.unwrap().finish(self.tx.base().tx_id());
+        if let Err(why) = outcome.and_then(|outcome| outcome.into_parts()).and_then(finish) {
             return why.code;
         }
         self.delivered.insert(secret);
@@ -135,7 +138,7 @@ impl Host {
 
     /// Returns the owner's checkpoint for the end of the chain, unless the chain is empty or a link is postdated.
     fn checkpoint(&self) -> Option<Checkpoint> {
-        let chain = status::chains(&mut self.tx.clone(), &member("active"), &[]).unwrap().remove(0);
+        let chain = status::chains(&mut self.tx.clone(), &member("active"), &[], NOW).unwrap().remove(0);
         if chain.unsigned_links("active").any(|link| link.held_since > Some(millis(self.time + 300))) {
             return None;
         }
@@ -143,8 +146,15 @@ impl Host {
     }
 
     fn record(&mut self, checkpoint: &Checkpoint) -> handler::Result {
-        let posted = input("contractId", "c", "", json!(checkpoint).to_string().as_bytes());
-        post_checkpoint(&mut self.tx, &member("active"), (&posted).into())?;
+        self.post("active", &json!(checkpoint))
+    }
+
+    fn post(&mut self, caller: &str, body: &Value) -> handler::Result {
+        let posted = input("contractId", "c", "", body.to_string().as_bytes());
+        let mut context = AttestedContext::new(NOW, [0; 32], self.caches.clone());
+        run_attested_at(NOW, &mut self.tx, |tx, _| {
+            post_checkpoint(tx, &member(caller), (&posted).into(), &mut context)
+        })?;
         self.commit();
         Ok(())
     }

@@ -57,7 +57,7 @@ fn last_record(tx: &mut Tx) -> Option<Value> {
 }
 
 fn received(grant: &Value) -> String {
-    format!("received={}", hex::encode(sha256(grant.as_str().unwrap().as_bytes())))
+    format!("received={}", sha256_hex(grant.as_str().unwrap()))
 }
 
 #[test]

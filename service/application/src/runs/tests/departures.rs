@@ -72,7 +72,9 @@ impl World {
         let end = chain.link(&mut self.tx, chain.length())?.unwrap().position;
         let body = json!(Checkpoint::sign(key, "c", end).unwrap()).to_string();
         let request = input("contractId", "c", "", body.as_bytes());
-        post_checkpoint(&mut self.tx, &member("active"), (&request).into())?;
+        crate::testing::run_attested(&mut self.tx, |tx, context| {
+            post_checkpoint(tx, &member("active"), (&request).into(), context)
+        })?;
         self.tx = commit(self.tx.clone());
         Ok(())
     }

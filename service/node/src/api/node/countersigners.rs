@@ -3,8 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use application::countersigning::status;
-use handler::Request;
-use protocol::countersigning::{CHAIN_LENGTHS, ChainQuery, ChainStatus, KeyStatus, LastLink};
+use handler::{ApiError, Request};
+use protocol::{
+    countersigning::{CHAIN_LENGTHS, ChainQuery, ChainStatus, KeyStatus, LastLink},
+    custody,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -23,6 +26,8 @@ const POLL_WAIT: Duration = Duration::from_secs(4);
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Chains {
     value: Vec<ChainStatus>,
+    /// The head of the custody chain in the same state.
+    custody: String,
     /// `{transactionId, receipt}` for the query's `seen`.
     #[serde(skip_serializing_if = "Option::is_none")]
     seen: Option<Value>,
@@ -52,10 +57,11 @@ pub(crate) fn countersigners(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
             context.service.executor().wait_for_change(CHAIN_LENGTHS, after, deadline).await;
         }
         let mut tx = context.committed_tx();
-        let value = status::chains(&mut tx, &request.caller, &query.withdrawals)?;
+        let value = status::chains(&mut tx, &request.caller, &query.withdrawals, crate::clock::now_millis())?;
+        let custody = custody::tip(&mut tx).map_err(ApiError::internal)?.head.to_string();
         let last_links = status::last_links(&mut tx, &request.caller)?;
         let departed = query.keys.as_ref().map(|contract| status::departed(&mut tx, contract)).transpose()?;
         let keys = query.keys.map(|contract| status::keys(&mut tx, &request.caller, &contract)).transpose()?;
-        with_tx_id(json(&Chains { value, seen, last_links, keys, departed }).untyped(), &tx)
+        with_tx_id(json(&Chains { value, custody, seen, last_links, keys, departed }).untyped(), &tx)
     })
 }

@@ -180,9 +180,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .accepts::<ChainQuery>()
             .responds::<node::Chains>()
             .summary("Lists each contract's countersigners, and the disclosures that the caller must sign."),
-        write_body(Post, "/contracts/{contractId}/checkpoints", countersigning::post_checkpoint)
+        attested_body(Post, "/contracts/{contractId}/checkpoints", countersigning::post_checkpoint)
+            .auth(AUTHENTICATED)
             .errors(&[409])
-            .summary("Records a countersigner's checkpoint, which releases whatever waits for it."),
+            .summary(
+                "Records a countersigner's checkpoint and takes its lock keys, which releases whatever waits for it.",
+            ),
         get("/stale-keys", stale_keys::list_stale_keys)
             .summary("Lists the keys in use that a group which is no longer a recovery quorum could read."),
         get("/contracts/{contractId}/evidence", evidence::list_evidence).summary(

@@ -297,11 +297,11 @@ impl Study {
     }
 }
 
-/// Of every three histories, one countersigns from the first key, one starts after an earlier key, and one has a restore.
+/// Every second history has a restore.
 #[tokio::test]
 #[ignore = "needs libfaketime"]
 async fn d183_line_never_claims_what_a_copy_can_break() -> Result<()> {
-    for number in 0..std::env::var("CGS_HISTORIES").map_or(Ok(3), |count| count.parse::<usize>())? {
+    for number in 0..std::env::var("CGS_HISTORIES").map_or(Ok(2), |count| count.parse::<usize>())? {
         let limit = json!({"kind": "token", "most": LIMIT, "perSeconds": DAY});
         let study = Study::without_data(&format!("guarantee-{number}"), limit).await?;
         study.nodes[0].log_in(&study.directory.join("server"), "owner", study.owner(), &[])?;
@@ -312,22 +312,17 @@ async fn d183_line_never_claims_what_a_copy_can_break() -> Result<()> {
             retired: Vec::new(),
             disclosed: Disclosed::default(),
             requests: 0,
-            is_forfeited: number % 3 == 1,
+            is_forfeited: false,
             events: vec![format!("history {number}")],
         };
         history.fork(0).await?;
-        if history.is_forfeited {
-            history.provide(0, "").await?;
-            history.fork(0).await?;
-        }
-        // The nomination can reach a copy that lacks the earlier key.
         let first = history.any_copy();
-        history.provide(first, " --countersign").await?;
+        history.provide(first, "").await?;
         history.fork(first).await?;
 
         let mut events = vec![Event::Fork, Event::Refresh, Event::Replace, Event::Move, Event::Clock(0)];
         events.extend([280, 2 * DAY, -2 * DAY].map(Event::Clock));
-        events.extend((number % 3 == 2).then_some(Event::Restore));
+        events.extend((number % 2 == 1).then_some(Event::Restore));
         while !events.is_empty() {
             let event = events.swap_remove(history.below(events.len()));
             history.apply(event).await?;
@@ -336,9 +331,7 @@ async fn d183_line_never_claims_what_a_copy_can_break() -> Result<()> {
         }
         assert!(!history.disclosed.tokens.is_empty(), "nothing was disclosed in {:?}", history.events);
         println!("{:?}: {:?}", history.events, history.disclosed);
-        if number % 3 != 1 {
-            history.withdraw().await?;
-        }
+        history.withdraw().await?;
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ async fn d182_term_covers_the_first_deposit_and_replacements_name_the_countersig
 
     let room = CleanRoom::genuine()?;
     let mut terms = study::terms(&[asker, owner], 1);
-    terms["limits"] = json!([{"kind": "secret", "item": format!("{}_cgs-countersigned", owner.id), "most": 1}]);
+    terms["limits"] = json!([study::countersigning_term(owner)]);
     study::agree(&node, &consortium, &room, &terms).await?;
     let release = room_api.post_json(&path(&format!("secrets/{}_early", owner.id)), &room.request()).await?;
     assert_eq!(release.json()?["error"]["code"], "PolicyNotApproved");
@@ -38,7 +38,7 @@ async fn d182_term_covers_the_first_deposit_and_replacements_name_the_countersig
     let [file, store] = ["rows.txt", "store"].map(|name| directory.join(name).display().to_string());
     std::fs::write(&file, "the rows")?;
     let provided = cgs(&own, &["data", "provide", CONTRACT, &file, "--raw", "--to", &store])?;
-    assert!(provided.code == 0 && provided.stderr.contains("if you lose this profile"), "{}", provided.stderr);
+    assert!(provided.code == 0 && provided.stderr.contains("If you lose this profile"), "{}", provided.stderr);
     assert_eq!(Profiles::in_directory(own).countersigned_contracts("owner")?, [CONTRACT]);
     assert!(show(CONTRACT)?.contains("countersigner:"));
 

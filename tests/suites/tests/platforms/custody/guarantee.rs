@@ -43,7 +43,7 @@ fn d183_line_names_each_missing_step_and_never_forgets_an_earlier_key() -> Resul
         }
         assert!(!run("founder", "status first")?.stdout.contains("the guarantee"));
 
-        provide("first", " --countersign")?;
+        provide("first", "")?;
         assert_line("founder", "first", json!("service"), "cannot be confirmed, because the service is not verified")?;
         for profile in ["founder", "laptop"] {
             run(profile, "service verify")?;
@@ -70,11 +70,11 @@ fn d183_line_names_each_missing_step_and_never_forgets_an_earlier_key() -> Resul
         std::fs::write(&proposal, json!({"actions": [addition]}).to_string())?;
         run("founder", &format!("proposal create {} --vote --accept unidentified-clean-room", proposal.display()))?;
         strict.service.pass(&[removal]).await?;
-        provide("risky", " --countersign")?;
+        provide("risky", "")?;
         assert_line("founder", "risky", json!("clean-room"), "you have accepted a clean room")?;
 
-        assert!(provide("late", "")?.stderr.contains("data provide late PATH --countersign"));
-        provide("late", " --countersign")?;
+        assert!(provide("late", " --accept unlocked-key")?.stderr.contains("data provide late PATH"));
+        provide("late", "")?;
         assert_line("founder", "late", json!("countersigning"), "does not hold for an earlier key of rows")?;
         let removed = run("founder", "data remove late rows")?.stderr;
         assert!(removed.contains("an earlier key of rows") && !removed.contains("holds in every copy"), "{removed}");

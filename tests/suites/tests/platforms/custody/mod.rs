@@ -11,6 +11,7 @@ mod forgeries;
 mod guarantee;
 mod handover;
 mod interruption;
+mod locks;
 mod processors;
 mod recovery;
 mod strict_service;

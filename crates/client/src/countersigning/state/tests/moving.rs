@@ -4,7 +4,7 @@ use super::*;
 
 impl Profile {
     fn hand_over_to(&self, next: &Self, events: &str) -> Option<Successor> {
-        self.file.hand_over(&self.copy(events, 0), "me", &next.key).unwrap()
+        self.file.hand_over(&self.copy(events, 0), "me", &next.offer()).unwrap()
     }
 }
 

@@ -37,7 +37,7 @@ fn d177_restored_profile_signs_nothing_until_it_resumes() {
     profile.file.grant(&withdrawal, 1, Some((&end, &copies))).unwrap();
     let diverged = [Divergence { contract: "c".into(), end, contracts: ["c".into()].into(), lost: 0, seqno: 1 }];
     assert!(!profile.file.review(&diverged, true).unwrap());
-    assert_eq!(profile.file.hand_over(&copies[0], "me", &Profile::new().key).unwrap(), None);
+    assert_eq!(profile.file.hand_over(&copies[0], "me", &Profile::with_role(Role::Successor).offer()).unwrap(), None);
     assert_eq!(profile.poll(profile.copy("nad", 2)), Some(Verdict::Restored));
 
     profile.file.resume(&profile.copy("nabcd", 4), 40).unwrap();
@@ -83,7 +83,7 @@ fn d177_restored_successor_still_needs_consent() {
     let new = Profile::with_role(Role::Successor);
     new.restore();
     assert!(!new.lineage().awaits_consent(), "the old profile still signs, so a withdrawal must wait for it");
-    let next = old.file.hand_over(&old.copy("n", 0), "me", &new.key).unwrap().unwrap();
+    let next = old.file.hand_over(&old.copy("n", 0), "me", &new.offer()).unwrap().unwrap();
     assert!(new.file.receive("c", Some(&next)).unwrap());
     assert_eq!(new.poll(new.copy("nm", 0)), Some(Verdict::Restored));
 }

@@ -1,0 +1,127 @@
+//! The background process that countersigns for a profile with locked data, so that its owner need not keep an agent
+//! running (D244). It opens no port.
+
+mod autostart;
+
+use std::{
+    env,
+    fs::{File, TryLockError},
+    os::unix::process::CommandExt as _,
+    path::{self, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use client::{ClientError, LiveService, PinPolicy, ProfileSource};
+use crypto::Zeroizing;
+use process::{logging, signals::stop_requested};
+use tasks::{
+    error::{Result, TaskError},
+    new_file::make_directory,
+    program::this_program,
+};
+
+use crate::{ActiveProfile, background::Background};
+
+/// The environment variable that, set to `off`, keeps commands from starting the process.
+pub const SWITCH: &str = "CGS_COUNTERSIGNER";
+
+/// The pause after a failure.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Returns the profile's countersigner. It holds a lock on its directory for as long as it runs.
+pub fn background(profile: &ActiveProfile<'_>) -> Background {
+    Background {
+        directory: profile.profiles.directory().join(".countersigners").join(&profile.name),
+        name: "countersigner",
+        is_own: |background, _| is_running(background),
+    }
+}
+
+fn is_running(background: &Background) -> bool {
+    let directory = File::open(&background.directory);
+    directory.is_ok_and(|directory| matches!(directory.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+fn arguments(profile: &ActiveProfile<'_>) -> Result<Vec<PathBuf>> {
+    let directory = path::absolute(profile.profiles.directory())?;
+    let words = ["--profile", &profile.name, "consent", "countersign"].map(PathBuf::from);
+    Ok([&["--profile-dir".into(), directory][..], &words].concat())
+}
+
+/// Starts the process if the profile has locked data, unless it is running. `passphrase` is the one that the member has
+/// typed, because the process cannot ask for it.
+pub fn ensure(profile: &ActiveProfile<'_>, passphrase: Option<Zeroizing<String>>) -> Result {
+    let background = background(profile);
+    let is_off = env::var_os(SWITCH).is_some_and(|value| value == "off");
+    if is_off || !is_needed(profile) || is_running(&background) {
+        return Ok(());
+    }
+    make_directory(&background.directory)?;
+    let mut command = this_program();
+    // Relative paths in the environment must keep their meaning.
+    command.args(arguments(profile)?).current_dir(".");
+    command.envs(passphrase.as_ref().map(|typed| (client::PASSPHRASE, typed.as_str())));
+    background.spawn(command)?.detach();
+    autostart::install(&background.directory, &arguments(profile)?)
+}
+
+fn is_needed(profile: &ActiveProfile<'_>) -> bool {
+    profile.profiles.load(&profile.name).is_ok() && profile.profiles.holds_locks(&profile.name).unwrap_or(false)
+}
+
+/// Countersigns until the profile has no locked data, its key cannot be opened, or a signal arrives. Returns at once if
+/// another process does so.
+pub async fn run(profile: &ActiveProfile<'_>) -> Result {
+    logging::detach();
+    let background = background(profile);
+    make_directory(&background.directory)?;
+    let exclusive = File::open(&background.directory)?;
+    // A command that looks for this process holds the lock for a moment.
+    if exclusive.try_lock().is_err() {
+        tokio::time::sleep(crate::background::POLL_INTERVAL).await;
+        if exclusive.try_lock().is_err() {
+            return Ok(());
+        }
+    }
+    background.record(std::process::id())?;
+    tokio::select! {
+        stopped = stop_requested() => return Ok(stopped?),
+        ended = countersign(profile) => ended?,
+    }
+    autostart::remove(&background.directory)
+}
+
+async fn countersign(profile: &ActiveProfile<'_>) -> Result {
+    let program = env::current_exe()?;
+    let connect = || LiveService::new(ProfileSource::new(profile.profiles, &profile.name, PinPolicy::Enforce));
+    let mut live = connect();
+    let mut after = None;
+    let mut reported = Vec::new();
+    while is_needed(profile) {
+        // An upgrade has replaced the program's file.
+        if program.exists() && env::current_exe().is_ok_and(|running| running != program) {
+            return Err(TaskError::file(&program)(Command::new(&program).args(arguments(profile)?).exec()));
+        }
+        let round = async { live.service().await?.countersign(after.take()).await };
+        let problems = match Box::pin(round).await {
+            Ok(round) => {
+                after = round.read_at;
+                round.refusals()
+            }
+            Err(why @ (ClientError::Passphrase { .. } | ClientError::Content { .. })) => return Err(why.into()),
+            Err(why) => {
+                live = connect();
+                vec![why.to_string()]
+            }
+        };
+        for why in problems.iter().filter(|why| !reported.contains(*why)) {
+            tracing::warn!(%why, "clean rooms may be waiting for this profile");
+        }
+        reported = problems;
+        if after.is_none() {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Keeps a clean room that holds locked data under the rules for which its owner has unlocked that data (D243).
+//!
+//! The other members could otherwise give a copy of the service their own constitution, or recover an earlier ledger, and
+//! have the clean room compute for them on the rows that it already has.
+
+use connection::{Answer, ClientError};
+use crypto::Certificate;
+use parking_lot::Mutex;
+use protocol::codes::RULES_CHANGED;
+use serde::Deserialize;
+
+#[derive(Debug, Default)]
+pub(super) struct Attachment(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The service's key and the length of its custody chain when the first locked secret arrived.
+    first: Option<(Vec<u8>, u64)>,
+    /// The number of the latest custody entry that is known to record a constitution.
+    constitution: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Wrapped {
+    locked: bool,
+}
+
+impl Attachment {
+    /// Records a response of `service`. Call this before its content is used.
+    pub(super) fn note_answer(&self, service: &Certificate, answer: &Answer) {
+        if answer.status == 200 && serde_json::from_slice(&answer.body).is_ok_and(|Wrapped { locked }| locked) {
+            self.attach(service, answer.custody.length);
+        }
+    }
+
+    fn attach(&self, service: &Certificate, length: u64) {
+        let mut state = self.0.lock();
+        let (_, first) = state.first.get_or_insert((service.spki_der().to_vec(), length));
+        *first = length.min(*first);
+    }
+
+    /// Records the numbers of custody entries with a constitution. Call this before a request names a head with them.
+    pub(super) fn note_constitutions(&self, numbers: &[u64]) {
+        let mut state = self.0.lock();
+        state.constitution = state.constitution.max(numbers.iter().copied().max());
+    }
+
+    /// Refuses to contact `service` if it has another key or constitution than when it released a locked secret.
+    pub(super) fn check(&self, service: &Certificate) -> connection::Result<()> {
+        let state = self.0.lock();
+        match &state.first {
+            Some((key, length)) if key != service.spki_der() || state.constitution >= Some(*length) => {
+                Err(ClientError::Refused {
+                    status: 409,
+                    code: RULES_CHANGED.into(),
+                    message: "The service has had a recovery, an upgrade or a new constitution since this clean room \
+                              received locked data. Restart the clean room."
+                        .into(),
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Curve, SigningKey, issue};
+
+    use super::*;
+
+    #[test]
+    fn d243_locked_data_ties_a_clean_room_to_one_service_key_and_constitution() {
+        let [service, recovered] = [(); 2].map(|()| {
+            let validity = issue::Validity { from: 1_700_000_000, days: 1 };
+            issue::service_certificate(&SigningKey::generate(Curve::P384).unwrap(), "service", validity).unwrap()
+        });
+        let attachment = Attachment::default();
+        attachment.note_constitutions(&[1, 4]);
+        assert!(attachment.check(&recovered).is_ok());
+        attachment.attach(&service, 5);
+        assert!(attachment.check(&service).is_ok() && attachment.check(&recovered).is_err());
+        attachment.note_constitutions(&[5]);
+        // A secret that the new rules release does not free the clean room.
+        attachment.attach(&service, 6);
+        assert_eq!(attachment.check(&service).unwrap_err().code(), Some(RULES_CHANGED));
+    }
+}
