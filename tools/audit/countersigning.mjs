@@ -12,7 +12,7 @@
 // A countersigner must have signed a `countersigner` message with its key and the lineage's first contract, and must not have left.
 // From level 8, that transaction also extends the custody chain. Only a last link changes or removes a countersigner. Its own key
 // signs that link, or the spare key for a departure, and a successor starts at a stored link no earlier than the checkpoint.
-// From level 9, the spare key can also sign a successor whose state is empty, and a countersigner's first lock writes the record
+// From level 9, the spare key can also sign a successor whose state is a public key, and a countersigner's first lock writes the record
 // unchanged, with a custody entry.
 //
 // Links have consecutive counts. A link is removed only with a checkpoint, and only if it precedes every countersigner's checkpoint.
@@ -269,7 +269,7 @@ function faultOfLastLink(change) {
   } else {
     remaining.delete(member);
   }
-  if (!successor || (successor.state === "" && formatLevel(state) >= 9)) {
+  if (!successor || (successor.state.startsWith("-----BEGIN PUBLIC KEY-----") && formatLevel(state) >= 9)) {
     keys.push(spareKeysOf(memberId, state.record(MEMBER_KEYS, memberId), state).spareKey);
   }
   if (!keys.some((key) => isSignature(signature, lines, key))) {

@@ -49,7 +49,7 @@ fn arguments(profile: &ActiveProfile<'_>) -> Result<Vec<PathBuf>> {
     Ok([&["--profile-dir".into(), directory][..], &words].concat())
 }
 
-/// Starts the process if the profile has locked data, unless it is running. `passphrase` is the one that the member has
+/// Starts the process if the profile countersigns, unless it is running. `passphrase` is the one that the member has
 /// typed, because the process cannot ask for it.
 pub fn ensure(profile: &ActiveProfile<'_>, passphrase: Option<Zeroizing<String>>) -> Result {
     let background = background(profile);
@@ -67,10 +67,11 @@ pub fn ensure(profile: &ActiveProfile<'_>, passphrase: Option<Zeroizing<String>>
 }
 
 fn is_needed(profile: &ActiveProfile<'_>) -> bool {
-    profile.profiles.load(&profile.name).is_ok() && profile.profiles.holds_locks(&profile.name).unwrap_or(false)
+    profile.profiles.load(&profile.name).is_ok()
+        && profile.profiles.countersigned_contracts(&profile.name).is_ok_and(|contracts| !contracts.is_empty())
 }
 
-/// Countersigns until the profile has no locked data, its key cannot be opened, or a signal arrives. Returns at once if
+/// Countersigns until the profile has nothing left to countersign, its key cannot be opened, or a signal arrives. Returns at once if
 /// another process does so.
 pub async fn run(profile: &ActiveProfile<'_>) -> Result {
     logging::detach();

@@ -154,14 +154,15 @@ impl Profiles {
         Ok(self.countersigning_file(name)?.read()?.enforces(withdrawal))
     }
 
-    /// Returns whether a profile has locked data, or is about to take some over, so that clean rooms depend on it.
+    /// Returns the IDs of the versions of a contract that a profile has countersigned, or else only `contract`.
     ///
     /// # Errors
     /// See [`Self::countersigned_contracts`].
-    pub fn holds_locks(&self, name: &str) -> Result<bool> {
-        let file = self.countersigning_file(name)?;
-        let keyrings = file.keyrings()?;
-        Ok(!keyrings.is_empty() && file.read()?.contracts().any(|contract| keyrings.contains_key(contract)))
+    pub fn countersigned_versions(&self, name: &str, contract: &str) -> Result<Vec<String>> {
+        let state = self.countersigning_file(name)?.read()?;
+        Ok(state
+            .lineage(contract)
+            .map_or_else(|| vec![contract.to_owned()], |own| own.contracts.iter().cloned().collect()))
     }
 
     /// Destroys the lock keys of a secret that `withdrawal` deletes. No copy of the service can release it afterwards.
@@ -324,19 +325,27 @@ impl Service {
     /// # Errors
     /// See [`Self::set_consent`], [`Self::check_deposit`] and [`Self::countersign`].
     pub async fn resume_countersigning(&self, contract: &str, shown: Verdict) -> Result<()> {
+        let Some(Stop { file, chain, .. }) =
+            Box::pin(self.stopped_chain(contract)).await?.filter(|stop| stop.verdict == shown)
+        else {
+            return Box::pin(self.set_consent(contract, Switch::Enabled)).await;
+        };
+        let approved = file.keyrings()?.remove(&chain.contract_id).and_then(|keyring| keyring.approved);
         let mut checked = None;
-        if shown == Verdict::Unapproved {
+        // The successor of a lost profile has approved nothing yet.
+        if shown == Verdict::Unapproved || approved == Some(CustodyHead::default()) {
             let clearance = self.check_deposit(contract).await?;
             clearance.broken.iter().try_for_each(|broken| self.note_exposure(contract, *broken))?;
             checked = clearance.head();
         }
         Box::pin(self.set_consent(contract, Switch::Enabled)).await?;
         Box::pin(self.keep_pin()).await?;
-        let stop = Box::pin(self.stopped_chain(contract)).await?.filter(|stop| stop.verdict == shown);
-        match (stop, checked) {
-            (Some(Stop { file, chain, .. }), Some(head)) => file.note_custody(&chain.contract_id, head, true),
-            (Some(Stop { file, chain, seqno, .. }), None) => file.resume(&chain, seqno),
-            (None, _) => Ok(()),
+        checked.map_or(Ok(()), |head| file.note_custody(&chain.contract_id, head, true))?;
+        match Box::pin(self.stopped_chain(contract)).await? {
+            Some(Stop { verdict: Verdict::Restored, chain, seqno, .. }) if shown == Verdict::Restored => {
+                file.resume(&chain, seqno)
+            }
+            _ => Ok(()),
         }
     }
 

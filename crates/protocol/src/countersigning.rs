@@ -99,7 +99,7 @@ pub struct LastLink {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub successor: Option<Successor>,
     /// The hex-encoded signature, r ‖ s, of the countersigning key. The spare key can sign a departure, and from format
-    /// level 9 a successor without a state.
+    /// level 9 the successor of a lost profile.
     pub signature: String,
 }
 
@@ -110,7 +110,8 @@ pub struct LastLink {
 pub struct Successor {
     /// The last position that the old key may have signed.
     pub position: Position,
-    /// The old profile's state and withdrawals, encrypted with HPKE, in hex. Empty if that profile is lost.
+    /// The old profile's state and withdrawals, encrypted with HPKE, in hex. If that profile is lost, the PEM-encoded
+    /// key for which results are locked from now on.
     pub state: String,
     /// A PEM-encoded ECDSA key.
     pub public_key: String,
@@ -229,7 +230,7 @@ impl Successor {
     /// Returns whether the successor inherits nothing, so that its member's secrets are removed.
     #[must_use]
     pub fn replaces_lost_profile(&self) -> bool {
-        self.state.is_empty()
+        self.state.starts_with("-----BEGIN PUBLIC KEY-----")
     }
 }
 

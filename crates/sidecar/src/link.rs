@@ -275,7 +275,7 @@ impl Link {
                 }?;
                 // A trusted host's operator can read the data anyway.
                 if *is_attested {
-                    attachment.note_answer(service.service(), &answer);
+                    attachment.note_answer(service.service(), known, &answer)?;
                 }
                 Ok(answer)
             });

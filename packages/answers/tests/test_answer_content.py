@@ -169,6 +169,7 @@ def test_all_answers_to_an_analysis_have_one_length(text: str) -> None:
         contents.append(mechanism.answer_from(Exact(tuple(numbers), (most,) * len(plan.cuts), 3 * most)))
     texts = [encoded(approved.filled_up(content)) for content in contents]
     assert set(map(len, texts)) == {approved.length}
+    assert encoded(approved.filled_up(contents[0])) != texts[0], "an answer could be guessed from its digest"
 
 
 def test_tiny_numbers_are_measured_as_the_sidecar_spells_them() -> None:

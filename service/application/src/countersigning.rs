@@ -100,7 +100,7 @@ pub(crate) fn nominate(
         None => chain.add_countersigner(tx, &caller.id, countersigner),
     }
     if let Some(lock) = lock
-        && unlocking::set_result_key(tx, &chain, &signer, &lock.result_key)?
+        && unlocking::set_result_key(tx, &chain, &signer, Some(&lock.result_key))?
     {
         // Audits expect this write with the custody entry, which keeps clean rooms from copies that would not lock results.
         chain.write_countersigners(tx);

@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::{
+    attested::hold,
     charges::RequestedRun,
+    format_level::has_level,
     queries::{QueryAvailability, job_of},
     records::QUESTIONS,
     signed_run::SignedRun,
@@ -55,6 +57,9 @@ pub(crate) struct RunRecord {
     /// Whether the analysis is a job. The index needs this, and can read only the question's own record.
     #[serde(default, rename = "job", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_job: bool,
+    /// Whether the question needs owners' machines to start, and therefore waits as long as a job's run.
+    #[serde(default, rename = "countersigned", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_countersigned: bool,
     /// The time at which a clean room started the question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) begun: Option<Moment>,
@@ -81,8 +86,12 @@ pub(crate) struct Cancellation {
 
 impl RunRecord {
     pub(crate) fn new(tx: &mut Tx, signed: SignedRun, by: &str, request: &[u8], now: &Instant) -> Result<Self> {
+        let is_job = job_of(tx, &signed.analysis)?.is_some();
         Ok(Self {
-            is_job: job_of(tx, &signed.analysis)?.is_some(),
+            is_job,
+            is_countersigned: !is_job
+                && has_level(tx, protocol::LEVEL_9)
+                && hold::is_countersigned(tx, &signed.contract_id)?,
             state: RunState::Asked,
             by: by.to_owned(),
             analysis: signed.analysis,
@@ -96,6 +105,10 @@ impl RunRecord {
             room: None,
             cancelled: None,
         })
+    }
+
+    fn waits_long(&self) -> bool {
+        self.is_job || self.is_countersigned
     }
 
     pub(crate) fn asked_at(&self) -> Instant {
@@ -118,7 +131,7 @@ impl RunRecord {
     /// Returns the question's state at `now`, which is `Expired` if it has waited too long.
     pub(crate) fn state_at(&self, now: &Instant) -> RunState {
         let is_open = match self.state {
-            RunState::Asked => now.is_within(seconds_to_begin(self.is_job), &self.asked_at()),
+            RunState::Asked => now.is_within(seconds_to_begin(self.waits_long()), &self.asked_at()),
             RunState::Begun => {
                 let begun = Instant::from_date_and_uptime(self.begun.unwrap_or(self.time), None);
                 now.is_within(SECONDS_TO_ANSWER, &begun)
@@ -207,8 +220,8 @@ impl RunRecord {
     }
 }
 
-fn seconds_to_begin(is_job: bool) -> i64 {
-    if is_job { SECONDS_TO_BEGIN_JOB } else { SECONDS_TO_BEGIN }
+fn seconds_to_begin(waits_long: bool) -> i64 {
+    if waits_long { SECONDS_TO_BEGIN_JOB } else { SECONDS_TO_BEGIN }
 }
 
 pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {

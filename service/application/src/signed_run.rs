@@ -12,7 +12,7 @@ pub(crate) const MESSAGE_TYPE: &str = "result_question";
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SignedRun {
-    contract_id: String,
+    pub(crate) contract_id: String,
     question_id: String,
     pub(crate) analysis: String,
     pub(crate) digest: String,

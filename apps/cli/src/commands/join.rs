@@ -44,7 +44,7 @@ use crate::{
 ///   cgs join --name ada
 ///
 /// With the invitation that you receive, it creates a profile, verifies the service and your
-/// recovery key, shows the groups that could decrypt your deposits without you, and asks you to
+/// recovery key, shows who could recover the service, and asks you to
 /// confirm. It then activates your membership, creates a spare key and runs a recovery drill. If it is
 /// interrupted, run it again.
 ///

@@ -106,7 +106,9 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
         // Data that is provided in the browser must stay available after this command has ended.
         let chosen = || profile.clone().or_else(|| profiles.current().ok()?);
         loop {
-            if let Some(name) = chosen().filter(|name| profiles.holds_locks(name).unwrap_or(false)) {
+            if let Some(name) =
+                chosen().filter(|name| profiles.countersigned_contracts(name).is_ok_and(|all| !all.is_empty()))
+            {
                 crate::support::countersigning::keep_running(&context.for_step(&name, crate::context::Results::Hidden));
                 return std::future::pending().await;
             }

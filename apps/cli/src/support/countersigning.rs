@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use client::{
-    PinPolicy,
+    AccessWithdrawal, PinPolicy,
     countersigning::{ChainStatus, Verdict},
 };
 use tasks::{error::Result, members::directory::MemberDirectory};
@@ -80,6 +80,28 @@ pub(crate) fn keep_running(context: &Context) {
     if let Err(why) = hosting::countersigner::ensure(&profile, crate::passphrase::typed_passphrase()) {
         context.note(format!("warning: could not set up the countersigner, for which clean rooms wait: {why}"));
     }
+}
+
+/// Destroys what this machine has of a deleted secret's keys, even if the deletion `is_pending`. A failure is only a warning.
+pub(crate) fn destroy_keys(withdrawal: &AccessWithdrawal, is_pending: bool, context: &Context) {
+    let Some((contract, name)) = withdrawal.deleted_secret() else { return };
+    let destroy = || {
+        // Sending the deletion has destroyed the lock key otherwise.
+        if is_pending {
+            context.profiles()?.destroy_locks(&context.profile()?, withdrawal)?;
+        }
+        destroy_salts(contract, Some(name), context)
+    };
+    if let Err(why) = destroy() {
+        context.note(format!("warning: could not destroy this machine's keys for {}: {why}", one_line(name)));
+    }
+}
+
+/// Destroys the salts from which the keys of a directory's files derive, in every version of a contract.
+pub(crate) fn destroy_salts(contract: &str, name: Option<&str>, context: &Context) -> Result {
+    let (profiles, profile) = (context.profiles()?, context.profile()?);
+    let versions = profiles.countersigned_versions(&profile, contract)?;
+    tasks::data::provide::destroy_salts(&profiles.directory().join(profile), &versions, name)
 }
 
 /// Says whose countersignature a contract waits for, and returns whether it waits for any.

@@ -54,6 +54,7 @@ pub use delivery::{Delivery, PendingFiles, is_outbox};
 pub use destination::{Destination, Relocation};
 pub use exclusions::KnownExclusions;
 use journal::Journal;
+pub use journal::destroy_salts;
 use lineage::Lineage;
 pub use lineage::refuse_replaced;
 pub use parts::PartCounts;

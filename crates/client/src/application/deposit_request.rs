@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     Answer, Body, ClientError, Result, Service,
-    custody::{Exposure, Locking},
+    custody::{Clearance, Exposure},
 };
 
 /// Maximum number of times that a deposit passes the gate while the custody chain is changing.
@@ -71,14 +71,14 @@ fn lock_value(body: &mut Map<String, Value>, lock: impl FnOnce(&str) -> Result<D
 impl Service {
     /// Sends a deposit, and returns the response whatever its status.
     pub(super) async fn send_deposit(&self, mut deposit: DepositRequest<'_>) -> Result<Answer> {
-        let (conditions, locking) = self.deposit_conditions(&deposit).await?;
+        let (conditions, clearance) = self.deposit_conditions(&deposit).await?;
         let mut nomination = None;
         let mut attachments = Map::new();
         if let ConsentItem::Secret { name } = &deposit.item {
-            nomination = Box::pin(self.prepare_nomination(deposit.contract, locking)).await?;
+            nomination = Box::pin(self.prepare_nomination(deposit.contract, clearance.locking)).await?;
             if let Some(nomination) = &nomination {
                 attachments.insert("countersigner".into(), nomination.request.as_str().into());
-                if self.has_format_level(protocol::LEVEL_9).await? {
+                if clearance.has_locks {
                     let id = SecretId::new(self.connection().identity()?.id(), name).to_string();
                     let custody = conditions.custody.unwrap_or_default();
                     let lock = lock_value(&mut deposit.body, |value| nomination.lock((&id, name), value, custody));
@@ -125,8 +125,8 @@ impl Service {
         self.attempt_deposit(deposit, &conditions, attachments).await
     }
 
-    /// Runs the gate, and also returns whether a secret is to be locked.
-    async fn deposit_conditions(&self, deposit: &DepositRequest<'_>) -> Result<(DepositConditions, Locking)> {
+    /// Runs the gate, and returns the conditions that follow from its clearance.
+    async fn deposit_conditions(&self, deposit: &DepositRequest<'_>) -> Result<(DepositConditions, Clearance)> {
         let is_tied = deposit.item != ConsentItem::SealedText;
         let clearance = match is_tied {
             true => self.check_secret_deposit(deposit.contract).await?,
@@ -152,7 +152,7 @@ impl Service {
             custody: clearance.head(),
             policy: policy.map(protocol::consent::ReleasePolicy::digest),
         };
-        Ok((conditions, clearance.locking))
+        Ok((conditions, clearance))
     }
 
     async fn attempt_deposit(

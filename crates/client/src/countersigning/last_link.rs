@@ -91,7 +91,7 @@ impl Service {
         for chain in self.countersigners().await? {
             if let Some((keys, end)) = offer.0.get(&chain.contract_id).zip(chain.links.last()) {
                 let public_key = keys.countersigning.to_pem();
-                let next = Successor { position: end.position.clone(), state: String::new(), public_key };
+                let next = Successor { position: end.position.clone(), state: keys.transfer.to_pem(), public_key };
                 self.send_last_link(&file, &chain.contract_id, Some(next), Some(spare)).await?;
             }
         }

@@ -18,6 +18,8 @@ pub(super) struct ContractCheck {
     pub(super) policy: Option<ReleasePolicy>,
     pub(super) findings: Vec<RiskFinding>,
     pub(super) locking: Locking,
+    /// Whether the service stores locks.
+    pub(super) has_locks: bool,
     /// What the owner must know about `locking`, which concerns only secrets.
     pub(super) lock_finding: Option<RiskFinding>,
 }
@@ -78,6 +80,10 @@ impl Service {
             None => Some("only a member's profile can lock one"),
             Some(_) => self.safeguards().acceptance.opts_out_of_locks().then_some("you have chosen so"),
         };
+        // The host can have one request answered by a node from before the upgrade.
+        let has_locked =
+            self.countersigning_file().map(|file| file.keyrings()).transpose()?.is_some_and(|all| !all.is_empty());
+        let has_locks = if has_locked { Ok(true) } else { has_locks };
         let is_countersigner = self.countersigns(id)?;
         Ok(Some(ContractFacts { policy, contract, has_voted_for_policy, is_countersigner, lock_waiver, has_locks }))
     }
@@ -150,9 +156,10 @@ impl ContractFacts {
         }
         let terms = policy.terms.as_ref().map(Terms::from_json_lossy).unwrap_or_default();
         let must_countersign = is_countersigner || terms.lists_countersigner(survey.caller_id());
+        let has_locks = if is_virtual && !must_countersign { has_locks.unwrap_or(false) } else { has_locks? };
         let locking = match lock_waiver {
             _ if is_virtual && !must_countersign => Locking::Pointless,
-            _ if !is_virtual && !has_locks? => Locking::Waived("a node has not been upgraded"),
+            _ if !is_virtual && !has_locks => Locking::Waived("a node has not been upgraded"),
             _ if must_countersign => Locking::Required,
             Some(why) => Locking::Waived(why),
             None if !policy.accepted => Locking::Waived("the contract has not been accepted yet"),
@@ -160,7 +167,7 @@ impl ContractFacts {
             None => Locking::Required,
         };
         let lock_finding = locking.finding(id, !is_countersigner);
-        Ok(ContractCheck { policy: Some(policy), findings, locking, lock_finding })
+        Ok(ContractCheck { policy: Some(policy), findings, locking, has_locks, lock_finding })
     }
 }
 

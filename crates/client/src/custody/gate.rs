@@ -33,6 +33,7 @@ pub struct Clearance {
     policy: Option<ReleasePolicy>,
     findings: Vec<RiskFinding>,
     pub(crate) locking: Locking,
+    pub(crate) has_locks: bool,
     lock_finding: Option<RiskFinding>,
     /// What the accepted findings and the warnings mean for the guarantee.
     pub(crate) broken: Vec<super::Exposure>,
@@ -46,7 +47,7 @@ impl Clearance {
 
     /// Returns whether a secret would be locked.
     pub fn locks(&self) -> bool {
-        self.locking == Locking::Required
+        self.locking == Locking::Required && self.has_locks
     }
 
     /// Returns the terms and policy that were checked, unless the node cannot tie deposits to them.
@@ -134,8 +135,16 @@ impl Service {
         let accepted = self.accepted_risks(&survey)?.causes;
         self.safeguards().acceptance.mark(&mut findings, &accepted);
         self.safeguards().acceptance.mark(checked.lock_finding.as_mut_slice(), &accepted);
-        let ContractCheck { policy, locking, lock_finding, .. } = checked;
-        Ok(Clearance { head: survey.custody.head(), policy, findings, locking, lock_finding, broken: Vec::new() })
+        let ContractCheck { policy, locking, has_locks, lock_finding, .. } = checked;
+        Ok(Clearance {
+            head: survey.custody.head(),
+            policy,
+            findings,
+            locking,
+            has_locks,
+            lock_finding,
+            broken: Vec::new(),
+        })
     }
 
     /// Applies the gate's rule to findings about something other than a deposit. Only this handle's

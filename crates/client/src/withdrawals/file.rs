@@ -32,6 +32,15 @@ pub struct AccessWithdrawal {
 }
 
 impl AccessWithdrawal {
+    /// Returns the contract's ID and the secret's name, if this deletes a secret.
+    #[must_use]
+    pub fn deleted_secret(&self) -> Option<(&str, &str)> {
+        match &self.item {
+            ConsentItem::Secret { name } => Some((&self.contract, name)),
+            _ => None,
+        }
+    }
+
     /// Withdraws consent to execute a contract.
     pub fn contract(contract: &str) -> Self {
         Self::new(contract, ConsentItem::Execution)

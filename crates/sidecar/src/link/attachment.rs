@@ -6,7 +6,7 @@
 use connection::{Answer, ClientError};
 use crypto::Certificate;
 use parking_lot::Mutex;
-use protocol::codes::RULES_CHANGED;
+use protocol::{codes::RULES_CHANGED, custody::CustodyHead};
 use serde::Deserialize;
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(super) struct Attachment(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The service's key and the length of its custody chain when the first locked secret arrived.
+    /// The service's key and the length of its custody chain when the first locked secret was requested.
     first: Option<(Vec<u8>, u64)>,
     /// The number of the latest custody entry that is known to record a constitution.
     constitution: Option<u64>,
@@ -26,11 +26,21 @@ struct Wrapped {
 }
 
 impl Attachment {
-    /// Records a response of `service`. Call this before its content is used.
-    pub(super) fn note_answer(&self, service: &Certificate, answer: &Answer) {
+    /// Records the response of `service` to a request that named the head `known`. The response's own head can be later
+    /// than the release. Call this before the content is used.
+    pub(super) fn note_answer(
+        &self,
+        service: &Certificate,
+        known: CustodyHead,
+        answer: &Answer,
+    ) -> connection::Result<()> {
         if answer.status == 200 && serde_json::from_slice(&answer.body).is_ok_and(|Wrapped { locked }| locked) {
-            self.attach(service, answer.custody.length);
+            if known.length == 0 {
+                return Err(ClientError::NotYet { what: "the custody chain".into() });
+            }
+            self.attach(service, known.length);
         }
+        Ok(())
     }
 
     fn attach(&self, service: &Certificate, length: u64) {

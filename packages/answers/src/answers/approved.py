@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import secrets
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from .figures import encoded
-from .people_3.answer import MOST_BYTES, PADDING_BYTES, GaussianMechanism
+from .people_3.answer import MOST_BYTES, NONCE_BYTES, PADDING_BYTES, GaussianMechanism
 from .people_3.language import parse
 from .people_3.noise import TooWideError
 from .people_3.plan import LANGUAGE
@@ -76,9 +77,10 @@ class Approved:
                 raise BudgetError(1, text, "Replace the contract with one that measures it in rho.")
 
     def filled_up(self, content: dict[str, Any]) -> dict[str, Any]:
-        """Pads an answer with spaces, so that its length reveals neither its numbers nor a failure."""
-        missing = self.length - len(encoded({**content, "space": ""}))
-        return {**content, "space": " " * missing}
+        """Pads an answer, so that neither its length nor its digest reveals its numbers or a failure."""
+        nonce = secrets.token_hex(NONCE_BYTES)
+        missing = self.length - len(encoded({**content, "space": nonce}))
+        return {**content, "space": nonce + " " * missing}
 
 
 def check_language(analysis: Mapping[str, Any]) -> None:

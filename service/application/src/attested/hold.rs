@@ -153,7 +153,9 @@ impl Hold {
         let mut key = None;
         if let Some(((secret, _), own)) = lock.zip(hold.lock.as_ref()) {
             let keys = &context.caches().lock_keys;
-            let is_valid = |sent: &SentKey| custody::has_same_constitution_since(tx, sent.custody) == Ok(true);
+            let is_valid = |sent: &SentKey| {
+                sent.key.is_none() || custody::has_same_constitution_since(tx, sent.custody) == Ok(true)
+            };
             match keys.get(&hold.key).filter(is_valid).map(|sent| sent.key) {
                 Some(Some(sent)) => key = Some(TicketKey { ticket: hold.key.clone(), key: sent }),
                 Some(None) => {

@@ -17,7 +17,6 @@ use super::{chain::Chain, unlocking};
 use crate::{
     format_level::{has_level, require_level},
     principal::owner_of,
-    results,
     run_consent::Removals,
     secrets,
     signed_consent::service_key,
@@ -43,14 +42,15 @@ pub fn post_last_link(tx: &mut Tx, request: Request<'_, LastLink>, spare_key: Sp
         return Ok(Output::empty());
     }
     let signer = chain.signer_id(tx, &link.member_id)?.unwrap_or_else(|| link.member_id.clone());
-    let is_lost = is_for_lost_profile(tx, &link);
+    let result_key = link.successor.as_ref().filter(|_| is_for_lost_profile(tx, &link)).map(|next| next.state.clone());
+    let is_lost = result_key.is_some();
     let loses_keys = is_lost || link.successor.is_none();
     record(tx, &mut chain, link, spare_key)?;
     if !loses_keys {
         return Ok(Output::empty());
     }
-    unlocking::forget_result_key(tx, &chain, &signer)?;
-    results::lock::abandon(tx, &chain, &signer)?;
+    // A clean room can still hold a lost profile's data, so results stay locked.
+    unlocking::set_result_key(tx, &chain, &signer, result_key.as_deref())?;
     let owner = chain.current_id(tx, &signer)?;
     for contract in &[vec![chain.contract().to_owned()], terms::successors(tx, chain.contract())?].concat() {
         for id in &secrets::ids(tx, contract) {

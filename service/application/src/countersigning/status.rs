@@ -68,7 +68,20 @@ pub fn last_links(tx: &mut Tx, caller: &Caller) -> Result<Option<BTreeMap<String
 /// # Errors
 /// 500 if a record is invalid.
 pub fn keys(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<Vec<KeyStatus>> {
-    secrets::owner(caller).map_or(Ok(Vec::new()), |owner| secrets::history::key_statuses(tx, owner, contract))
+    let Ok(owner) = secrets::owner(caller) else {
+        return Ok(Vec::new());
+    };
+    let mut keys = secrets::history::key_statuses(tx, owner, contract)?;
+    // Clean rooms still receive what a party has stored under an earlier ID.
+    let chain = Chain::read_or_new(tx, contract)?;
+    for version in [vec![chain.contract().to_owned()], terms::successors(tx, chain.contract())?].concat() {
+        for former in EffectiveTerms::read(tx, &version)?.former_parties.keys() {
+            if former != owner && chain.current_id(tx, former)? == owner {
+                keys.extend(secrets::history::key_statuses(tx, former, contract)?);
+            }
+        }
+    }
+    Ok(keys)
 }
 
 /// Returns the members that have left a contract's lineage.

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use crypto::PublicKey;
-use handler::{Result, Table};
+use handler::{ApiError, Result, Table};
 use kv::Tx;
 use protocol::{
+    codes,
     custody::CustodyHead,
     locks::{LockKey, LockStatus, Unlock},
 };
@@ -36,28 +37,42 @@ pub(crate) fn result_keys(tx: &mut Tx, chain: &Chain) -> Result<BTreeMap<String,
     RESULT_KEYS.get_or_default(tx, chain.contract())
 }
 
-/// Stops locking results for a countersigner that has left, or has lost its profile.
-pub(super) fn forget_result_key(tx: &mut Tx, chain: &Chain, signer: &str) -> Result {
-    let mut keys = result_keys(tx, chain)?;
-    if keys.remove(signer).is_some() {
-        RESULT_KEYS.put(tx, chain.contract(), &keys);
-    }
-    Ok(())
-}
-
-/// Stores a countersigner's key for results, and returns whether it is new.
+/// Stores or removes a countersigner's key for results, and returns whether that is a change. The results that wait for an
+/// earlier key are closed.
 ///
 /// # Errors
 /// 400 `InvalidInput`
-pub(super) fn set_result_key(tx: &mut Tx, chain: &Chain, signer: &str, pem: &str) -> Result<bool> {
-    let pem = PublicKey::from_pem(pem).map_err(|_| invalid("resultKey must be a PEM-encoded ECDSA key."))?.to_pem();
+pub(super) fn set_result_key(tx: &mut Tx, chain: &Chain, signer: &str, pem: Option<&str>) -> Result<bool> {
+    let key = pem.map(PublicKey::from_pem).transpose();
+    let pem = key.map_err(|_| invalid("The key for results must be a PEM-encoded ECDSA key."))?.map(|key| key.to_pem());
     let mut keys = result_keys(tx, chain)?;
-    let is_new = keys.get(signer) != Some(&pem);
-    if is_new {
-        keys.insert(signer.to_owned(), pem);
-        RESULT_KEYS.put(tx, chain.contract(), &keys);
+    if keys.remove(signer) == pem {
+        return Ok(false);
     }
-    Ok(is_new)
+    keys.extend(pem.map(|pem| (signer.to_owned(), pem)));
+    RESULT_KEYS.put(tx, chain.contract(), &keys);
+    results::lock::abandon(tx, chain, signer)?;
+    Ok(true)
+}
+
+/// Refuses a secret without a lock from an owner that locks its deposits under the contract's lineage.
+///
+/// # Errors
+/// 409 `CountersignerExists`
+pub(crate) fn refuse_unlocked(tx: &mut Tx, contract: &str, owner: &str) -> Result {
+    let Some(chain) = Chain::read(tx, contract)? else {
+        return Ok(());
+    };
+    match chain.signer_id(tx, owner)? {
+        Some(signer) if result_keys(tx, &chain)?.contains_key(&signer) => {
+            let message = format!(
+                "Nothing was stored, because you lock your deposits under contract '{contract}'. Use the profile that \
+                 locks them, with cgs 0.5 or later."
+            );
+            Err(ApiError::new(409, codes::COUNTERSIGNER_EXISTS, message))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns what waits for a countersigner's keys, or `None` if it has never locked a deposit.

@@ -49,9 +49,9 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     let mut keys = vec![key(ALL, asked)];
     match question.state {
         RunState::Asked => {
-            keys.push(key(&waiting(WAITING, question.is_job), asked));
+            keys.push(key(&waiting(WAITING, question.waits_long()), asked));
             let uptime = question.asked_at().uptime;
-            keys.extend(uptime.map(|uptime| key(&waiting_in_boot(question.is_job, &uptime), uptime.seconds)));
+            keys.extend(uptime.map(|uptime| key(&waiting_in_boot(question.waits_long(), &uptime), uptime.seconds)));
         }
         RunState::Begun => keys.push(key(BEGUN, question.begun.unwrap_or(question.time).0)),
         RunState::Answered => {
@@ -73,12 +73,12 @@ fn rank(seconds: i64) -> u64 {
     seconds.abs_diff(i64::MIN)
 }
 
-fn waiting(list: &[u8], is_job: bool) -> Vec<u8> {
-    [list, &[u8::from(is_job)]].concat()
+fn waiting(list: &[u8], waits_long: bool) -> Vec<u8> {
+    [list, &[u8::from(waits_long)]].concat()
 }
 
-fn waiting_in_boot(is_job: bool, uptime: &Uptime) -> Vec<u8> {
-    [waiting(WAITING_BY_UPTIME, is_job).as_slice(), uptime.start.as_bytes(), b" "].concat()
+fn waiting_in_boot(waits_long: bool, uptime: &Uptime) -> Vec<u8> {
+    [waiting(WAITING_BY_UPTIME, waits_long).as_slice(), uptime.start.as_bytes(), b" "].concat()
 }
 
 fn with_fingerprint(fingerprint: &Digest) -> Vec<u8> {
@@ -103,11 +103,11 @@ impl RunIndex {
         };
         let mut ids: BTreeSet<String> = ordered_ids(&self.0, INVALID, 0, 1).collect();
         ids.extend(around(BEGUN, now.date.0, SECONDS_TO_ANSWER));
-        for is_job in [false, true] {
-            let limit = seconds_to_begin(is_job);
-            ids.extend(around(&waiting(WAITING, is_job), now.date.0, limit));
+        for waits_long in [false, true] {
+            let limit = seconds_to_begin(waits_long);
+            ids.extend(around(&waiting(WAITING, waits_long), now.date.0, limit));
             if let Some(uptime) = &now.uptime {
-                ids.extend(around(&waiting_in_boot(is_job, uptime), uptime.seconds, limit));
+                ids.extend(around(&waiting_in_boot(waits_long, uptime), uptime.seconds, limit));
             }
         }
         ids

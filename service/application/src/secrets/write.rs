@@ -51,6 +51,9 @@ impl SecretWrite {
         let contract = input.param("contractId");
         countersigning::require_no_departure(tx, contract, Some(grants::owner_of(id)))?;
         countersigning::require_nomination(tx, contract, grants::owner_of(id))?;
+        if record.get(super::LOCKED).is_none() {
+            countersigning::unlocking::refuse_unlocked(tx, contract, grants::owner_of(id))?;
+        }
         let table = table(contract).name;
         let text = to_js_text(record);
         let is_repeated = |tx: &mut Tx| {

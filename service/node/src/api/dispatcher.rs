@@ -421,6 +421,7 @@ impl Dispatcher {
             if route.requires_restart_confirmation(&caller) {
                 check_restart(tx, &caller, input)?;
             }
+            node::custody::check_constitution(tx, credentials.headers)?;
             handler(tx, &caller, input, attested)
         };
         let answer = self.context.service.run_attested(run).await?;

@@ -80,6 +80,12 @@ impl Record {
         self.granted.iter().chain(&self.uncertain).filter(|data| data.transaction.is_none() && data.root.is_some())
     }
 
+    /// Destroys what the parts' keys are derived from.
+    fn forget_salt(&mut self) {
+        self.scope = Value::Null;
+        self.salt = [0; 32];
+    }
+
     fn is_raw(&self) -> bool {
         let is_raw = |data: &ProvidedData| data.table.is_none() && data.import.is_none();
         self.granted.as_ref().map_or(self.was_raw, is_raw)
@@ -135,6 +141,23 @@ pub(super) fn granted(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedD
     Ok(found)
 }
 
+/// Destroys the salt of the data set `name`, or else of every data set, that the profile in `directory` has recorded under
+/// one of these contracts. This needs no service.
+pub fn destroy_salts(directory: &Path, contracts: &[String], name: Option<&str>) -> Result {
+    let stems = contracts.iter().map(|id| name.map_or_else(|| file_prefix(id), |name| file_stem(id, name)));
+    let stems: Vec<String> = stems.collect();
+    for entry in fs::read_dir(directory).map_err(TaskError::file(directory))? {
+        let file = entry?.file_name().to_string_lossy().into_owned();
+        if let Some(stem) = file.strip_suffix(".json").filter(|stem| stems.iter().any(|start| stem.starts_with(start)))
+        {
+            let mut journal = Journal::open_in(directory, stem, name.unwrap_or("a data set"))?;
+            journal.record.forget_salt();
+            journal.save()?;
+        }
+    }
+    Ok(())
+}
+
 /// A data set's record, which no other process changes while this value exists.
 pub(super) struct Journal {
     path: PathBuf,
@@ -150,7 +173,10 @@ impl Journal {
         let directory = owner.records();
         let directory = directory.ok_or_else(|| usage!("providing data needs a profile").then(Hint::Join))?;
         make_directory(&directory)?;
-        let stem = file_stem(contract, name);
+        Self::open_in(&directory, &file_stem(contract, name), name)
+    }
+
+    fn open_in(directory: &Path, stem: &str, name: &str) -> Result<Self> {
         let path = directory.join(format!("{stem}.lock"));
         let lock = File::create(&path).map_err(TaskError::file(&path))?;
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
@@ -307,7 +333,7 @@ impl Journal {
         self.record.was_raw = self.record.is_raw();
         self.record.granted = None;
         self.record.uncertain.clear();
-        self.forget_salt();
+        self.record.forget_salt();
         let deleted = self.delete_unused(&[]).await;
         if deleted.is_ok() && !self.record.was_raw && self.record.exclusions.as_ref().is_none_or(Exclusions::is_empty) {
             fs::remove_file(&self.path).map_err(TaskError::file(&self.path))?;
@@ -316,12 +342,6 @@ impl Journal {
             self.save()?;
         }
         deleted
-    }
-
-    /// Destroys what the parts' keys are derived from, once the record is saved.
-    pub(super) fn forget_salt(&mut self) {
-        self.record.scope = Value::Null;
-        self.record.salt = [0; 32];
     }
 
     fn note_leftovers(&mut self) {

@@ -5,7 +5,11 @@ use futures_util::future::BoxFuture;
 use owner_services::EarlierVersions;
 use protocol::results::Dependent;
 
-use super::{journal::Journal, lineage::Lineage, provided};
+use super::{
+    journal::{Journal, destroy_salts},
+    lineage::Lineage,
+    provided,
+};
 use crate::{
     agreement::versions::Versions,
     data::{
@@ -102,9 +106,13 @@ impl<'a> Removal<'a> {
     pub fn run(&self) -> BoxFuture<'_, Result<Deleted>> {
         Box::pin(async move {
             let Self { name, owner, .. } = *self;
-            for holder in self.lineage.holders(name, owner).unwrap_or_default() {
+            if let Some(directory) = owner.records() {
                 // The deletion below repeats this, and reports a failure.
-                let _ = destroy_salt(holder, name, owner);
+                let _ = destroy_salts(
+                    &directory,
+                    &self.lineage.contracts().map(str::to_owned).collect::<Vec<_>>(),
+                    Some(name),
+                );
             }
             // The withdrawals come first, so that they wait neither for the store nor for an upload.
             owner.service.withdraw_access(&self.withdrawals).await?;
@@ -128,12 +136,6 @@ pub fn delete_withdrawn<'a>(contract: &'a str, name: &'a str, owner: &'a Owner<'
         }
         delete_objects(&Lineage::read(contract, service).await?, name, true, owner).await
     })
-}
-
-fn destroy_salt(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
-    let mut journal = Journal::open(contract, name, owner)?;
-    journal.forget_salt();
-    journal.save()
 }
 
 async fn delete_objects(lineage: &Lineage, name: &str, is_table: bool, owner: &Owner<'_>) -> Result<Deleted> {

@@ -85,6 +85,17 @@ impl Keyring {
         Ok(copy)
     }
 
+    /// Makes the one-time key of a lost profile's successor its key for results. The owner has approved no chain yet.
+    pub(super) fn start_without_predecessor(&mut self) {
+        let transfer_key = self.transfer_key.clone();
+        *self = Self {
+            approved: Some(CustodyHead::default()),
+            result_key: transfer_key.clone(),
+            transfer_key,
+            ..Self::default()
+        };
+    }
+
     /// Locks a value. A repeated deposit keeps its lock, so that the service recognises it.
     fn lock(&mut self, key: &SigningKey, (id, name): (&str, &str), value: &str) -> Result<DepositLock> {
         let mut lock_key = LockKey::generate()?;
@@ -201,15 +212,15 @@ impl StateFile {
 
     /// Destroys the lock keys of a secret that `withdrawal` deletes.
     pub(crate) fn destroy_locks(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
-        let protocol::consent::ConsentItem::Secret { name } = &withdrawal.item else {
+        let Some((contract, name)) = withdrawal.deleted_secret() else {
             return Ok(());
         };
-        let Some(first) = self.read()?.first_contract(&withdrawal.contract).cloned() else {
+        let Some(first) = self.read()?.first_contract(contract).cloned() else {
             return Ok(());
         };
         self.update(|_| {
             self.change_keyring(&first, |keyring| {
-                keyring.locks.retain(|lock| lock.name != *name);
+                keyring.locks.retain(|lock| lock.name != name);
                 Ok(())
             })
         })?

@@ -106,6 +106,10 @@ impl StateFile {
                 return Ok(false);
             }
             if next.replaces_lost_profile() {
+                self.change_keyring(first, |keyring| {
+                    keyring.start_without_predecessor();
+                    Ok(())
+                })?;
                 (own.role, own.is_restored) = (Role::Countersigner, true);
                 return Ok(true);
             }

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from .formulas import Derived, Formula
     from .plan import Cut, Grouping, Mean, Measure, Plan
 
-PADDING_BYTES = len(',"space":""')
+NONCE_BYTES = 16
+PADDING_BYTES = len(',"space":""') + 2 * NONCE_BYTES
 MOST_BYTES = 512 << 10
 PEOPLE = NumberFormat(0, MOST_PEOPLE)
 STATIC_FIELDS = {

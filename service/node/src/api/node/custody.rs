@@ -2,7 +2,7 @@
 
 use handler::{ApiError, Input, Output, Result};
 use http::HeaderMap;
-use kv::State;
+use kv::{State, Tx};
 use protocol::{
     codes,
     consent::code,
@@ -61,10 +61,46 @@ pub(crate) fn check_expected_head(context: &NodeContext, state: &State, headers:
     Err(ApiError::new(412, code::CUSTODY_CHANGED, message))
 }
 
+/// Rejects a request whose head precedes a constitution. The host can delay a request after [`check_expected_head`], so
+/// each run of a clean room's request needs this too (D243).
+///
+/// # Errors
+/// 412 `CustodyChanged`
+pub(crate) fn check_constitution(tx: &mut Tx, headers: &HeaderMap) -> Result {
+    let expected = headers.get(custody::HEADER).and_then(|head| head.to_str().ok()?.parse().ok());
+    match expected.map(|head| custody::has_same_constitution_since(tx, head)).transpose().map_err(ApiError::internal)? {
+        Some(false) => {
+            Err(ApiError::new(412, code::CUSTODY_CHANGED, "The constitution has changed during the request."))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn first_entry(input: &Input) -> Result<u64> {
     let number = input.query.get("from").map_or(Ok(0), str::parse);
     number.map_err(|_| {
         let message = "The query parameter 'from' must be the number of an entry, counted from 0.";
         ApiError::bad_request(codes::INVALID_QUERY_PARAMETER_VALUE, message)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::custody::{CustodyEvent, CustodyRecord};
+
+    use super::*;
+
+    #[test]
+    fn d243_delayed_request_is_not_run_under_a_later_constitution() {
+        let mut state = State::default();
+        let mut headers = HeaderMap::new();
+        let constitution = || CustodyEvent::Constitution { digest: "00".into() };
+        for (event, seqno) in [constitution(), CustodyEvent::Term, constitution()].into_iter().zip(1..) {
+            let mut tx = Tx::new(state.clone());
+            custody::append(&mut tx, &CustodyRecord { event, nonce: String::new() }).unwrap();
+            state.apply(kv::TxId::new(1, seqno), tx.writes());
+            headers.entry(custody::HEADER).or_insert(head(&state).unwrap().to_string().parse().unwrap());
+            assert_eq!(check_constitution(&mut Tx::new(state.clone()), &headers).is_ok(), seqno < 3);
+        }
+    }
 }

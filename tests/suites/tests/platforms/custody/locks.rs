@@ -12,7 +12,7 @@ use client::{PinPolicy, Profiles, Service, countersigning::Verdict};
 use serde_json::{Value, json};
 use simulated_guest::Claims;
 use suites::{
-    CleanRoom, Node, ProgramOutput, Result, action,
+    API_VERSION, CleanRoom, Node, ProgramOutput, Result, action,
     secrets::{LedgerSecrets, RecoveryShareSet},
     study::{self, CONTRACT, path},
 };
@@ -213,8 +213,10 @@ impl<'a> World<'a> {
     }
 
     /// Returns the proposal of a constitution that cgs has not released.
-    fn custom_rules() -> [Value; 1] {
-        [action("set_constitution", &json!({"constitution": format!("{}\n// theirs", sandbox::DEFAULT_CONSTITUTION)}))]
+    async fn custom_rules(&self) -> Result<[Value; 1]> {
+        let current = self.strict.service.api()?.get(&format!("/gov/service/constitution?{API_VERSION}")).await?;
+        let text = String::from_utf8(current.expect_status(200)?.body)? + "\n// theirs";
+        Ok([action("set_constitution", &json!({ "constitution": text }))])
     }
 
     async fn assert_audits_pass(&self, copy: usize) -> Result<()> {
@@ -244,6 +246,8 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         assert!(first.code == 0 && first.stderr.contains("only this profile can unlock"), "{first:?}");
         let again = owner(&put)?;
         assert!(again.code == 0 && !again.stderr.contains("only this profile can unlock"), "{again:?}");
+        let api = world.node(0).api(Some(&world.strict.service.consortium.members[1]))?;
+        api.put(&path("secrets/rows"), &json!({"value": "hunter2"})).await?.expect_status(409)?;
         assert!(!world.decrypt(0)?.contains("hunter2"));
 
         let start =
@@ -261,7 +265,7 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         owner("contract list")?.expect_success("cgs contract list")?;
         assert!((0..10).any(|_| room.post(&key).is_ok_and(|answer| answer.status == 200)));
 
-        world.strict.service.pass(&World::custom_rules()).await?;
+        world.strict.service.pass(&world.custom_rules().await?).await?;
         assert_eq!(error_code(&room, &key)?, "RulesChanged");
         let restarted = start("restarted")?.ready()?;
         assert_eq!(error_code(&restarted, &key)?, "AwaitingOwner");
@@ -317,7 +321,10 @@ fn d243_spare_key_names_the_successor_of_a_lost_profile() -> Result<()> {
         assert!(!world.succeed(&format!("secret list {CONTRACT}"))?.contains("rows"));
         let review = world.strict.service.api()?.post_json(&path("results/waiting/review"), &json!({})).await?;
         assert_eq!(review.json()?["error"]["code"], "TableKeyDeleted");
+        // The clean room still holds the rows.
+        assert!(world.announce(0, "between").await? && !world.decrypt(0)?.contains("between is secret"));
         assert_eq!(world.offer("laptop", 0).await?, Some(Verdict::Restored));
+        world.run_with("off", "laptop", &format!("service verify {ACCEPT}"))?;
         world.succeed(&format!("consent give {CONTRACT}"))?;
         world.provide("the rows again")?;
         assert!(world.release().await?.is_some() && world.announce(0, "later").await?);

@@ -88,6 +88,10 @@ fn d243_only_the_owner_can_report_its_key_as_lost() {
         let (mut host, _) = Host::with_lock();
         host.ask(0);
         host.unlock(caller, None);
+        // A profile without a keyring names no chain.
+        let constitution = CustodyEvent::Constitution { digest: "00".into() };
+        custody::append(&mut host.tx, &CustodyRecord { event: constitution, nonce: String::new() }).unwrap();
+        host.commit();
         assert_eq!(host.ask(0), expected);
     }
 }

@@ -83,7 +83,7 @@ impl History<'_> {
                 assert_eq!(self.world.counted(self.followed).await?, before + 1);
                 self.deliveries += 1;
             }
-            Event::Rules => self.take_over(&World::custom_rules()).await?,
+            Event::Rules => self.take_over(&self.world.custom_rules().await?).await?,
             Event::Demotion => {
                 let id = &self.world.strict.service.consortium.members[1].id;
                 let demotion = json!({"member_id": id, "member_data": {"isOperator": true}});
