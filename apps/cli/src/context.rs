@@ -25,7 +25,7 @@ use tasks::{
 };
 
 use crate::{
-    hints::{self, FollowUp},
+    hints::FollowUp,
     output::{Format, Printer, confirmation, one_line},
     support::{contract_name::ContractName, countersigning, known_names::NameCache},
 };

@@ -331,6 +331,11 @@ async fn remove(
         Err(why) => {
             if why.code().as_deref() != Some(FAILED) {
                 // The host may have blocked a read before the profile kept the withdrawal.
+                if let Some((profiles, profile)) = site.agent.profile()
+                    && let Err(why) = provide::destroy_salts(&profiles, &profile, contract, Some(name))
+                {
+                    tracing::warn!(%why, "could not destroy the keys of uploaded files");
+                }
                 site.withdraw(contract, &[AccessWithdrawal::secret(contract, name)]).await?;
             }
             Err(why.into())

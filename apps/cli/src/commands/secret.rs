@@ -155,6 +155,7 @@ pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
             let asking = async |session: &Session| {
                 let versions = Versions::read(session, contract).await?;
                 if decision.confirm(versions.latest(), name, name, session).await? {
+                    crate::support::countersigning::destroy_salts(contract, Some(name), context);
                     delete(contract, name, session, context).await?;
                 }
                 Ok(())

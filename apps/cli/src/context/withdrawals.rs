@@ -26,6 +26,9 @@ impl Context {
             {
                 self.note(format!("warning: could not keep the {withdrawal}, so repeat it if it fails: {why}"));
             }
+            if let Some((contract, name)) = withdrawal.deleted_secret() {
+                countersigning::destroy_salts(contract, Some(name), self);
+            }
         }
         let work = async |session: &Session| {
             if !withdrawals.iter().any(AccessWithdrawal::is_deletion) {
@@ -44,8 +47,8 @@ impl Context {
         let source = ProfileSource::new(profiles, &profile, self.pin);
         let outcome = self.run(source, profile.clone(), false, work).await;
         let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
-        for withdrawal in withdrawals.iter().filter(|withdrawal| outcome.is_ok() || pending.contains(withdrawal)) {
-            countersigning::destroy_keys(withdrawal, pending.contains(withdrawal), self);
+        for withdrawal in withdrawals.iter().filter(|withdrawal| pending.contains(withdrawal)) {
+            countersigning::destroy_locks(withdrawal, self);
         }
         countersigning::keep_running(self);
         let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);

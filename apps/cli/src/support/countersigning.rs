@@ -82,26 +82,22 @@ pub(crate) fn keep_running(context: &Context) {
     }
 }
 
-/// Destroys what this machine has of a deleted secret's keys, even if the deletion `is_pending`. A failure is only a warning.
-pub(crate) fn destroy_keys(withdrawal: &AccessWithdrawal, is_pending: bool, context: &Context) {
-    let Some((contract, name)) = withdrawal.deleted_secret() else { return };
-    let destroy = || {
-        // Sending the deletion has destroyed the lock key otherwise.
-        if is_pending {
-            context.profiles()?.destroy_locks(&context.profile()?, withdrawal)?;
-        }
-        destroy_salts(contract, Some(name), context)
-    };
+/// Destroys the lock key of a secret whose deletion the service has not confirmed. A failure is only a warning.
+pub(crate) fn destroy_locks(withdrawal: &AccessWithdrawal, context: &Context) {
+    let destroy = || -> Result { Ok(context.profiles()?.destroy_locks(&context.profile()?, withdrawal)?) };
     if let Err(why) = destroy() {
-        context.note(format!("warning: could not destroy this machine's keys for {}: {why}", one_line(name)));
+        context.note(format!("warning: could not destroy the lock key for the {withdrawal}: {why}"));
     }
 }
 
-/// Destroys the salts from which the keys of a directory's files derive, in every version of a contract.
-pub(crate) fn destroy_salts(contract: &str, name: Option<&str>, context: &Context) -> Result {
-    let (profiles, profile) = (context.profiles()?, context.profile()?);
-    let versions = profiles.countersigned_versions(&profile, contract)?;
-    tasks::data::provide::destroy_salts(&profiles.directory().join(profile), &versions, name)
+/// Destroys the salts from which the keys of a directory's files derive. A failure is only a warning.
+pub(crate) fn destroy_salts(contract: &str, name: Option<&str>, context: &Context) {
+    let Ok(profile) = context.active_profile() else { return };
+    if profile.profiles.load(&profile.name).is_ok()
+        && let Err(why) = tasks::data::provide::destroy_salts(profile.profiles, &profile.name, contract, name)
+    {
+        context.note(format!("warning: could not destroy this machine's keys of uploaded files: {why}"));
+    }
 }
 
 /// Says whose countersignature a contract waits for, and returns whether it waits for any.

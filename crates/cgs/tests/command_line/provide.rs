@@ -110,6 +110,24 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
 
 #[test]
 #[ignore = "slow"]
+fn d243_every_deletion_destroys_the_salt_of_a_folders_keys() {
+    let site = Site::new(&["trial"]);
+    site.write("claims/a.csv", "first");
+    let salts = || {
+        let files = fs::read_dir(site.owner.profiles.join("me")).unwrap().map(|entry| entry.unwrap().path());
+        let records = files.filter_map(|file| serde_json::from_slice::<serde_json::Value>(&fs::read(file).ok()?).ok());
+        records.filter(|record| record["salt"].is_array() && record["salt"] != json!(vec![0; 32])).count()
+    };
+    for deletion in ["secret delete trial claims", "secret delete trial claims --yes", "data remove trial claims"] {
+        site.owner.run_json("data provide trial claims --replace --allow-trusted-host");
+        assert_eq!(salts(), 1);
+        site.owner.run_json(deletion);
+        assert_eq!(salts(), 0, "{deletion}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops() {
     let site = Site::new(&["trial --party member0 --reviewer member0 --recipient member0"]);
     let provide = |options: &str| site.owner.run_json(&format!("data provide trial claims {options}"));

@@ -21,7 +21,7 @@ use crate::{
 const KNOWN_LIMITS: [&str; 4] = [
     "whoever has physical access to a machine, or controls its BIOS, may defeat the TEE",
     "a host of most nodes can keep a copy of the service that ignores later withdrawals, and counts budgets and key \
-     releases separately, unless you countersign. Result review protects you only if that host reads last",
+     releases separately, for a key without a lock. Its review then protects you only if that host reads last",
     "a second machine of yours, such as an agent, that has not seen your withdrawal can confirm a restart that undoes it",
     "Spark has run only on trusted hosts, never in a TEE",
 ];

@@ -38,15 +38,19 @@ impl Attachment {
             if known.length == 0 {
                 return Err(ClientError::NotYet { what: "the custody chain".into() });
             }
-            self.attach(service, known.length);
+            self.attach(service, known.length)?;
         }
         Ok(())
     }
 
-    fn attach(&self, service: &Certificate, length: u64) {
-        let mut state = self.0.lock();
-        let (_, first) = state.first.get_or_insert((service.spki_der().to_vec(), length));
-        *first = length.min(*first);
+    /// Fails for a delayed response that belongs to other rules than an earlier one.
+    fn attach(&self, service: &Certificate, length: u64) -> connection::Result<()> {
+        {
+            let mut state = self.0.lock();
+            let (_, first) = state.first.get_or_insert((service.spki_der().to_vec(), length));
+            *first = length.min(*first);
+        }
+        self.check(service)
     }
 
     /// Records the numbers of custody entries with a constitution. Call this before a request names a head with them.
@@ -88,11 +92,12 @@ mod tests {
         let attachment = Attachment::default();
         attachment.note_constitutions(&[1, 4]);
         assert!(attachment.check(&recovered).is_ok());
-        attachment.attach(&service, 5);
+        attachment.attach(&service, 5).unwrap();
+        assert!(attachment.attach(&recovered, 5).is_err());
         assert!(attachment.check(&service).is_ok() && attachment.check(&recovered).is_err());
         attachment.note_constitutions(&[5]);
         // A secret that the new rules release does not free the clean room.
-        attachment.attach(&service, 6);
+        assert!(attachment.attach(&service, 6).is_err());
         assert_eq!(attachment.check(&service).unwrap_err().code(), Some(RULES_CHANGED));
     }
 }

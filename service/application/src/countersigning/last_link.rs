@@ -30,14 +30,18 @@ pub(super) const LINKS: Table<BTreeMap<String, LastLink>> = Table::plain(LAST_LI
 pub type SpareKey = fn(&mut Tx, &str) -> Option<String>;
 
 /// `POST /app/contracts/{contractId}/lastlinks`: replaces a countersigner's key, or removes the countersigner and deletes
-/// its secrets. The successor of a lost profile removes them too. The signature is the only credential, so that a former member can leave too. A repetition has no effect.
+/// its secrets. The successor of a lost profile removes them too. The signature is the only credential, so that a former
+/// member can leave too. A repetition has no effect.
 ///
 /// # Errors
 /// 400 `InvalidInput` or `UpgradeIncomplete`; 409 `CheckpointInvalid`.
 pub fn post_last_link(tx: &mut Tx, request: Request<'_, LastLink>, spare_key: SpareKey) -> Result<Output> {
     let mut chain = Chain::read_or_new(tx, request.param("contractId"))?;
     let link = request.read()?;
-    let key = |link: &LastLink| (link.member_id.clone(), link.successor.as_ref().map(|next| next.public_key.clone()));
+    let key = |link: &LastLink| {
+        let successor = link.successor.as_ref().map(|next| (next.public_key.clone(), next.replaces_lost_profile()));
+        (link.member_id.clone(), successor)
+    };
     if LINKS.get_or_default(tx, chain.contract())?.values().any(|known| key(known) == key(&link)) {
         return Ok(Output::empty());
     }

@@ -99,8 +99,8 @@ pub(super) async fn run(verb: &CountersignerCommand, session: &Session, context:
             let warning =
                 "can then never use your data again, or issue tokens, charges and results to custom workloads";
             confirm(contract, warning, context)?;
+            crate::support::countersigning::destroy_salts(contract, None, context);
             session.leave_countersigning(contract, spare.as_ref()).await?;
-            crate::support::countersigning::destroy_salts(contract, None, context)?;
             context.show(&json!({ "left": contract }), || "left: the service has deleted your keys".into())
         }
     }

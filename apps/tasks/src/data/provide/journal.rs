@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use client::Profiles;
 use crypto::{
     age::Identity,
     dataset::{DataVersion, GrantedFiles, InputVersion, Part},
@@ -141,21 +142,29 @@ pub(super) fn granted(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedD
     Ok(found)
 }
 
-/// Destroys the salt of the data set `name`, or else of every data set, that the profile in `directory` has recorded under
-/// one of these contracts. This needs no service.
-pub fn destroy_salts(directory: &Path, contracts: &[String], name: Option<&str>) -> Result {
+/// Destroys the salt of the data set `name`, or else of every data set, that a profile has recorded under any version of a
+/// contract. Call this before the first request, which the host can stall.
+pub fn destroy_salts(profiles: &Profiles, profile: &str, contract: &str, name: Option<&str>) -> Result {
+    destroy_salts_in(&profiles.directory().join(profile), &profiles.countersigned_versions(profile, contract)?, name)
+}
+
+/// Like [`destroy_salts`], for the records in `directory`. One record's failure does not spare the others.
+pub(super) fn destroy_salts_in(directory: &Path, contracts: &[String], name: Option<&str>) -> Result {
     let stems = contracts.iter().map(|id| name.map_or_else(|| file_prefix(id), |name| file_stem(id, name)));
     let stems: Vec<String> = stems.collect();
+    let mut outcome = Ok(());
     for entry in fs::read_dir(directory).map_err(TaskError::file(directory))? {
         let file = entry?.file_name().to_string_lossy().into_owned();
         if let Some(stem) = file.strip_suffix(".json").filter(|stem| stems.iter().any(|start| stem.starts_with(start)))
         {
-            let mut journal = Journal::open_in(directory, stem, name.unwrap_or("a data set"))?;
-            journal.record.forget_salt();
-            journal.save()?;
+            let destroyed = Journal::open_in(directory, stem, name.unwrap_or("a data set")).and_then(|mut journal| {
+                journal.record.forget_salt();
+                journal.save()
+            });
+            outcome = outcome.and(destroyed);
         }
     }
-    Ok(())
+    outcome
 }
 
 /// A data set's record, which no other process changes while this value exists.
@@ -444,4 +453,25 @@ fn file_prefix(contract: &str) -> String {
 
 fn short_digest(text: &str) -> String {
     format!("{:.32}", crypto::sha256_hex(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d243_busy_record_does_not_spare_the_salts_of_others() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = |contract, name| Journal::open_in(directory.path(), &file_stem(contract, name), name).unwrap();
+        let all = [("c", "a"), ("c", "b"), ("c", "busy"), ("c", "d"), ("other", "a")];
+        for (contract, name) in all {
+            let mut journal = open(contract, name);
+            journal.record.salt = [7; 32];
+            journal.save().unwrap();
+        }
+        let busy = open("c", "busy");
+        assert!(destroy_salts_in(directory.path(), &["c".into()], None).is_err());
+        drop(busy);
+        assert_eq!(all.map(|(contract, name)| open(contract, name).record.salt[0]), [0, 0, 7, 0, 7]);
+    }
 }

@@ -6,7 +6,7 @@ use owner_services::EarlierVersions;
 use protocol::results::Dependent;
 
 use super::{
-    journal::{Journal, destroy_salts},
+    journal::{Journal, destroy_salts_in},
     lineage::Lineage,
     provided,
 };
@@ -107,12 +107,9 @@ impl<'a> Removal<'a> {
         Box::pin(async move {
             let Self { name, owner, .. } = *self;
             if let Some(directory) = owner.records() {
+                let contracts: Vec<String> = self.lineage.contracts().map(str::to_owned).collect();
                 // The deletion below repeats this, and reports a failure.
-                let _ = destroy_salts(
-                    &directory,
-                    &self.lineage.contracts().map(str::to_owned).collect::<Vec<_>>(),
-                    Some(name),
-                );
+                let _ = destroy_salts_in(&directory, &contracts, Some(name));
             }
             // The withdrawals come first, so that they wait neither for the store nor for an upload.
             owner.service.withdraw_access(&self.withdrawals).await?;

@@ -53,6 +53,9 @@ pub(crate) struct Keyring {
     /// The latest chain that has been found to need no further approval.
     pub(crate) checked: CustodyHead,
     result_key: Option<Sealed>,
+    /// Whether the next lock replaces the key for results. Only that change adds the custody entry which keeps clean rooms
+    /// from copies in which a lost profile still countersigns.
+    is_interim: bool,
     /// Oldest first.
     locks: Vec<Lock>,
     /// A successor's one-time key. Its inheritance stays in the ledger, so this is deleted once that has been opened.
@@ -91,6 +94,7 @@ impl Keyring {
         *self = Self {
             approved: Some(CustodyHead::default()),
             result_key: transfer_key.clone(),
+            is_interim: true,
             transfer_key,
             ..Self::default()
         };
@@ -109,7 +113,8 @@ impl Keyring {
         self.locks.retain(|lock| lock.id != value.id);
         let sealed = Sealed::new(key.public(), lock_key.as_bytes())?;
         self.locks.push(Lock { name: name.to_owned(), id: value.id.clone(), key: sealed, is_stored: false });
-        let result_key = self.result_key.take().map_or_else(|| Sealed::generate_key(key.public()), Ok)?;
+        let kept = self.result_key.take().filter(|_| !std::mem::take(&mut self.is_interim));
+        let result_key = kept.map_or_else(|| Sealed::generate_key(key.public()), Ok)?;
         let result_key = self.result_key.insert(result_key).open_key(key)?.public().to_pem();
         Ok(DepositLock { value, result_key })
     }

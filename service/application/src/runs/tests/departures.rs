@@ -116,6 +116,29 @@ fn d176_successor_needs_the_old_key_and_a_copy_with_its_position() {
 }
 
 #[test]
+fn d243_spare_key_cannot_name_a_successor_that_has_already_inherited() {
+    let mut world = World::with_last_links();
+    let Signer { key, spare, service } = world.nominate();
+    world.switch_to_level(protocol::LEVEL_9);
+    let moved = successor(&new_key(), b"first");
+    world.send_last_link(&service, &key, moved.clone()).unwrap();
+    let lost = moved.map(|next| Successor { state: new_key().public().to_pem(), ..next });
+    assert_eq!(refused(world.send_last_link(&service, &spare, lost)), INVALID);
+}
+
+#[test]
+fn d244_query_waits_seven_days_for_an_owners_machine() {
+    let mut world = World::with_last_links();
+    world.switch_to_level(protocol::LEVEL_9);
+    world.nominate();
+    world.ask("q", 60).unwrap();
+    world.now += 7 * 24 * HOUR - 1000;
+    assert_eq!(world.states(), ["Asked"]);
+    world.now += 1000;
+    assert_eq!(world.states(), ["Expired"]);
+}
+
+#[test]
 fn d176_last_link_needs_format_level_8() {
     let mut world = World::with_last_links();
     let signer = world.nominate();

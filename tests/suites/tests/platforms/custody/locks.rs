@@ -49,10 +49,7 @@ impl<'a> World<'a> {
         let mut strict = StrictService::found(host).await?;
         strict.add_member().await?;
         strict.add_member().await?;
-        let firmware = host.chip.firmware()?;
-        let chip = host.chip.chip(firmware, ChipKey::Vcek)?;
-        let claims = Claims { measurement: [0x22; 48], host_data: [0; 32], committed: firmware, ..Claims::default() };
-        let room = CleanRoom::attested_by(chip.chain().as_ref(), |data| Ok(chip.report(&claims, data)?.to_vec()))?;
+        let room = clean_room(host)?;
         let consortium = &strict.service.consortium;
         let mut terms = study::terms(&[&consortium.members[0], &consortium.members[1]], 1);
         terms["limits"] =
@@ -79,6 +76,18 @@ impl<'a> World<'a> {
         copy.checked_sub(1).map_or(&self.strict.service.node, |index| &self.hidden[index])
     }
 
+    async fn restart(&mut self, copy: usize) -> Result<()> {
+        let node = copy.checked_sub(1).map_or(&mut self.strict.service.node, |index| &mut self.hidden[index]);
+        node.kill()?;
+        node.start().await?;
+        self.confirm_restart(copy).await
+    }
+
+    async fn confirm_restart(&self, copy: usize) -> Result<()> {
+        let consortium = &self.strict.service.consortium;
+        consortium.confirm_restart(&self.node(copy).api(Some(consortium.first()))?).await
+    }
+
     fn file(&self, name: &str) -> PathBuf {
         self.strict.host.directory.join(name)
     }
@@ -92,12 +101,8 @@ impl<'a> World<'a> {
         let name = self.strict.service.unique("disk");
         let mut copy = crate::rekey::founded::copy_disk(self.node(of), &self.file(&name))?;
         copy.start().await?;
-        self.strict
-            .service
-            .consortium
-            .confirm_restart(&copy.api(Some(self.strict.service.consortium.first()))?)
-            .await?;
         self.hidden.push(copy);
+        self.confirm_restart(self.hidden.len()).await?;
         Ok(self.hidden.len())
     }
 
@@ -215,7 +220,7 @@ impl<'a> World<'a> {
     /// Returns the proposal of a constitution that cgs has not released.
     async fn custom_rules(&self) -> Result<[Value; 1]> {
         let current = self.strict.service.api()?.get(&format!("/gov/service/constitution?{API_VERSION}")).await?;
-        let text = String::from_utf8(current.expect_status(200)?.body)? + "\n// theirs";
+        let text = String::from_utf8(current.expect_status(200)?.body.to_vec())? + "\n// theirs";
         Ok([action("set_constitution", &json!({ "constitution": text }))])
     }
 
@@ -229,6 +234,13 @@ impl<'a> World<'a> {
         assert!(old.status == 503 || self.room.unwrap(&old)? == UNLOCKED);
         Ok(())
     }
+}
+
+fn clean_room(host: &Host) -> Result<CleanRoom> {
+    let firmware = host.chip.firmware()?;
+    let chip = host.chip.chip(firmware, ChipKey::Vcek)?;
+    let claims = Claims { measurement: [0x22; 48], host_data: [0; 32], committed: firmware, ..Claims::default() };
+    CleanRoom::attested_by(chip.chain().as_ref(), |data| Ok(chip.report(&claims, data)?.to_vec()))
 }
 
 fn error_code(room: &Sidecar, path: &str) -> Result<Value> {
@@ -293,7 +305,7 @@ fn d243_recovery_needs_the_owners_approval_and_a_new_clean_room() -> Result<()> 
         world.strict.service.node.start().await?;
         world.strict.everyone(&["member", "recover"])?;
         suites::wait_until_recovered(world.node(0)).await?;
-        world.strict.everyone(&["member", "list"])?;
+        world.strict.service.consortium.activate(&world.strict.service.api()?).await?;
         assert_eq!(world.release().await?, None);
         assert_eq!(world.offer(&world.profile, 0).await?, Some(Verdict::Unapproved));
         world.run_with("off", &world.profile, &format!("service verify {ACCEPT}"))?;
@@ -315,13 +327,15 @@ fn d243_spare_key_names_the_successor_of_a_lost_profile() -> Result<()> {
         world.profile = "laptop".into();
         world.strict.log_in("laptop", 1, &[OLD, NEW])?;
         let refused = world.run_with("off", "laptop", &format!("secret put {CONTRACT} more --value v {ACCEPT}"))?;
-        assert!(refused.stderr.contains("cgs consent successor"), "{refused:?}");
+        assert!(refused.stderr.contains(" consent successor`"), "{refused:?}");
 
         world.succeed(&format!("consent successor --spare-key {}", spare["spareKey"].as_str().ok_or("no key")?))?;
         assert!(!world.succeed(&format!("secret list {CONTRACT}"))?.contains("rows"));
         let review = world.strict.service.api()?.post_json(&path("results/waiting/review"), &json!({})).await?;
         assert_eq!(review.json()?["error"]["code"], "TableKeyDeleted");
-        // The clean room still holds the rows.
+        assert!(!world.announce(0, "refused").await?);
+        // The service cannot tell whether a clean room has received the rows from a hidden copy.
+        world.room = clean_room(&host)?;
         assert!(world.announce(0, "between").await? && !world.decrypt(0)?.contains("between is secret"));
         assert_eq!(world.offer("laptop", 0).await?, Some(Verdict::Restored));
         world.run_with("off", "laptop", &format!("service verify {ACCEPT}"))?;

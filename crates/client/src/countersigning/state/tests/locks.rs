@@ -53,6 +53,22 @@ fn d243_removal_destroys_only_that_secrets_keys() {
 }
 
 #[test]
+fn d243_first_lock_after_a_lost_profile_has_a_new_key_for_results() {
+    let profile = Profile::new();
+    profile.file.change("c", |lineage| lineage.role = Role::Successor).unwrap();
+    let keys = profile.file.offer("c", &[]).unwrap().unwrap();
+    let interim = keys.transfer.to_pem();
+    let next = protocol::countersigning::Successor {
+        position: Position::default(),
+        state: interim.clone(),
+        public_key: keys.countersigning.to_pem(),
+    };
+    assert!(profile.file.receive("c", Some(&next)).unwrap());
+    let [first, second] = ["rows", "more"].map(|name| profile.lock(name, "value").result_key);
+    assert!(first != interim && first == second);
+}
+
+#[test]
 fn d243_no_key_leaves_after_a_withdrawal_or_without_approval() {
     let profile = Profile::new();
     let lock = profile.lock("rows", "value").value.id;

@@ -78,7 +78,7 @@ impl History<'_> {
                 // The node keeps running a request for five seconds, and would deliver to nobody.
                 tokio::time::sleep(Duration::from_secs(5)).await;
                 assert!(self.world.offer_to(&self.profiles, self.followed).await?);
-                self.followed = self.world.fork(self.followed).await?;
+                self.world.restart(self.followed).await?;
                 assert!(self.world.obtain(self.followed, &self.profiles).await?.is_some(), "{:?}", self.events);
                 assert_eq!(self.world.counted(self.followed).await?, before + 1);
                 self.deliveries += 1;
@@ -152,7 +152,8 @@ impl History<'_> {
             self.world.offer_to(&self.profiles, copy).await?;
             let before = self.world.counted(copy).await?;
             if let Some(grant) = self.world.obtain(copy, &self.profiles).await? {
-                assert!(grant.contains(DATA_KEY) && self.world.counted(copy).await? == before + 1);
+                assert!(grant.contains(DATA_KEY));
+                assert_eq!(self.world.counted(copy).await?, before + 1, "{copy} after {:?}", self.events);
                 delivering.push(copy);
             }
             let ledger = self.world.decrypt(copy)?;
