@@ -1,8 +1,12 @@
 //! Asks for the passphrases of key files and the PINs of tokens.
 
 use std::{
+    io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use crypto::Zeroizing;
@@ -33,14 +37,17 @@ pub(crate) fn typed_passphrase() -> Option<Zeroizing<String>> {
     PASSPHRASE_CACHE.lock().last().map(|(_, passphrase)| passphrase.clone())
 }
 
-/// Makes every later prompt fail. The terminal would stop a background process that reads from it.
-pub(crate) fn forbid_prompts() {
+/// Makes every later prompt take its answer from standard input. The terminal would stop a background process that reads
+/// from it.
+pub(crate) fn answer_from_input() {
     IS_IN_BACKGROUND.store(true, Relaxed);
 }
 
 fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
     if IS_IN_BACKGROUND.load(Relaxed) {
-        return Err("cannot prompt for it in the background".into());
+        static INPUT: OnceLock<Zeroizing<String>> = OnceLock::new();
+        let input = INPUT.get_or_init(|| Zeroizing::new(io::read_to_string(io::stdin()).unwrap_or_default()));
+        return if input.is_empty() { Err("cannot prompt for it in the background".into()) } else { Ok(input.clone()) };
     }
     let typed = rpassword::prompt_password(question).map(Zeroizing::new);
     typed.map_err(|why| format!("cannot prompt for it without a terminal ({why})"))

@@ -39,7 +39,12 @@ impl Process {
 
     /// Starts a command in the directory that contains `log`, unless the command has a directory. Standard output also
     /// goes to the log, unless an `output` file is given.
-    pub fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
+    pub fn start(command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
+        Self::start_with_input(command, Stdio::null(), log, output)
+    }
+
+    /// Like [`Self::start`], with the process's standard input.
+    pub fn start_with_input(mut command: Command, input: Stdio, log: &Path, output: Option<&Path>) -> Result<Self> {
         let directory = new_file::directory(log);
         let log = OpenOptions::new().create(true).append(true).open(log).map_err(TaskError::file(log))?;
         let output = match output {
@@ -48,7 +53,7 @@ impl Process {
         };
         // Put the child in its own process group, so that Ctrl-C reaches only this process, which then stops its
         // children.
-        command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(log);
+        command.process_group(0).stdin(input).stdout(output).stderr(log);
         if command.get_current_dir().is_none() {
             command.current_dir(directory);
         }

@@ -6,13 +6,14 @@ mod autostart;
 use std::{
     env,
     fs::{File, TryLockError},
+    io::{self, Write as _},
     os::unix::process::CommandExt as _,
     path::{self, PathBuf},
     process::Command,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use client::{ClientError, LiveService, PinPolicy, ProfileSource};
+use client::{ClientError, LiveService, PinPolicy, ProfileSource, Service};
 use crypto::Zeroizing;
 use process::{logging, signals::stop_requested};
 use tasks::{
@@ -21,13 +22,16 @@ use tasks::{
     program::this_program,
 };
 
-use crate::{ActiveProfile, background::Background};
+use crate::{ActiveProfile, background::Background, child_process::Process};
 
 /// The environment variable that, set to `off`, keeps commands from starting the process.
 pub const SWITCH: &str = "CGS_COUNTERSIGNER";
 
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a pending withdrawal is left to the command that has made it, which may still be checking it.
+const RESEND_DELAY: Duration = Duration::from_secs(5);
 
 /// Returns the profile's countersigner. It holds a lock on its directory for as long as it runs.
 pub fn background(profile: &ActiveProfile<'_>) -> Background {
@@ -50,7 +54,7 @@ fn arguments(profile: &ActiveProfile<'_>) -> Result<Vec<PathBuf>> {
 }
 
 /// Starts the process if the profile countersigns, unless it is running. `passphrase` is the one that the member has
-/// typed, because the process cannot ask for it.
+/// typed, which the process reads from its standard input.
 pub fn ensure(profile: &ActiveProfile<'_>, passphrase: Option<Zeroizing<String>>) -> Result {
     let background = background(profile);
     let is_off = env::var_os(SWITCH).is_some_and(|value| value == "off");
@@ -61,8 +65,10 @@ pub fn ensure(profile: &ActiveProfile<'_>, passphrase: Option<Zeroizing<String>>
     let mut command = this_program();
     // Relative paths in the environment must keep their meaning.
     command.args(arguments(profile)?).current_dir(".");
-    command.envs(passphrase.as_ref().map(|typed| (client::PASSPHRASE, typed.as_str())));
-    background.spawn(command)?.detach();
+    // Any process of the user could read the environment for as long as this one runs.
+    let (input, mut writer) = io::pipe()?;
+    passphrase.map_or(Ok(()), |typed| writer.write_all(typed.as_bytes()))?;
+    Process::start_with_input(command, input.into(), &background.log(), None)?.detach();
     autostart::install(&background.directory, &arguments(profile)?)
 }
 
@@ -71,8 +77,8 @@ fn is_needed(profile: &ActiveProfile<'_>) -> bool {
         && profile.profiles.countersigned_contracts(&profile.name).is_ok_and(|contracts| !contracts.is_empty())
 }
 
-/// Countersigns until the profile has nothing left to countersign, its key cannot be opened, or a signal arrives. Returns at once if
-/// another process does so.
+/// Countersigns, and sends pending withdrawals, until the profile has nothing left to countersign, its key cannot be opened,
+/// or a signal arrives. Returns at once if another process does so.
 pub async fn run(profile: &ActiveProfile<'_>) -> Result {
     logging::detach();
     let background = background(profile);
@@ -99,12 +105,21 @@ async fn countersign(profile: &ActiveProfile<'_>) -> Result {
     let mut live = connect();
     let mut after = None;
     let mut reported = Vec::new();
+    let mut pending_since = None;
     while is_needed(profile) {
         // An upgrade has replaced the program's file.
         if program.exists() && env::current_exe().is_ok_and(|running| running != program) {
             return Err(TaskError::file(&program)(Command::new(&program).args(arguments(profile)?).exec()));
         }
-        let round = async { live.service().await?.countersign(after.take()).await };
+        let is_pending = profile.profiles.pending_withdrawals(&profile.name).is_ok_and(|all| !all.is_empty());
+        pending_since = is_pending.then(|| pending_since.unwrap_or_else(Instant::now));
+        let round = async {
+            let service = live.service().await?;
+            if pending_since.is_some_and(|since| since.elapsed() >= RESEND_DELAY) {
+                resend_withdrawals(&service).await;
+            }
+            service.countersign(after.take()).await
+        };
         let problems = match Box::pin(round).await {
             Ok(round) => {
                 after = round.read_at;
@@ -125,4 +140,14 @@ async fn countersign(profile: &ActiveProfile<'_>) -> Result {
         }
     }
     Ok(())
+}
+
+/// A profile signs for no copy that lacks its withdrawal, so its other data would wait too.
+async fn resend_withdrawals(service: &Service) {
+    let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
+        None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),
+        Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused"),
+    });
+    // The round that follows reports a service that cannot be reached.
+    drop(Box::pin(resending).await);
 }

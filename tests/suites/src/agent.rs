@@ -42,6 +42,7 @@ impl Agent {
             .args(arguments)
             // The agent stores the passphrase of an uploaded key in its runtime directory.
             .env("XDG_RUNTIME_DIR", directory)
+            .env("CGS_COUNTERSIGNER", "off")
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

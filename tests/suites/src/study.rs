@@ -112,7 +112,7 @@ pub fn provide_countersigned(node: &Node, owner: &Member, profiles: &Path) -> Re
 pub fn start_agent(profiles: &Path) -> Result<ChildGuard> {
     let mut command = Command::new(cgs_binary());
     command.arg("--profile-dir").arg(profiles).args(["agent", "serve", "--profile", "owner", "--address"]);
-    command.arg(format!("127.0.0.1:{}", reserve_port()?));
+    command.arg(format!("127.0.0.1:{}", reserve_port()?)).env("CGS_COUNTERSIGNER", "off");
     let log = std::fs::File::create(profiles.join("agent.log"))?;
     Ok(ChildGuard(command.stdout(Stdio::null()).stderr(log).spawn()?))
 }

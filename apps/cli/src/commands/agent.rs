@@ -130,7 +130,11 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
         );
     }
     tracing::info!("the web UI is available at http://{address}/ui");
-    until_stopped(listener, agent, docker).await
+    let chosen = || context.chosen_profile().filter(|name| !name.is_empty()).map(str::to_owned);
+    tokio::select! {
+        served = until_stopped(listener, agent, docker) => served,
+        failed = crate::support::countersigning::outlast_server(chosen, context) => failed,
+    }
 }
 
 /// Serves until a signal arrives, then drains in-flight requests unless a second signal arrives.

@@ -108,7 +108,7 @@ pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
         }
         ConsentCommand::Countersign => {
             if !std::io::stdin().is_terminal() {
-                crate::passphrase::forbid_prompts();
+                crate::passphrase::answer_from_input();
             }
             Box::pin(hosting::countersigner::run(&context.active_profile()?)).await
         }

@@ -103,17 +103,8 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
             usage!("cannot open the web UI, because its control socket could not be created in {}", directory.display())
         })?;
         args.announce_url(&address, profile.as_deref(), true, context)?;
-        // Data that is provided in the browser must stay available after this command has ended.
         let chosen = || profile.clone().or_else(|| profiles.current().ok()?);
-        loop {
-            if let Some(name) =
-                chosen().filter(|name| profiles.countersigned_contracts(name).is_ok_and(|all| !all.is_empty()))
-            {
-                crate::support::countersigning::keep_running(&context.for_step(&name, crate::context::Results::Hidden));
-                return std::future::pending().await;
-            }
-            tokio::time::sleep(WATCH_INTERVAL).await;
-        }
+        crate::support::countersigning::outlast_server(chosen, context).await
     };
     tokio::select! {
         served = serving => served,

@@ -159,7 +159,7 @@ pub(super) fn sentence(hint: &Hint) -> String {
             format!("To protect newer data, run `cgs data provide {} PATH`", word(contract))
         }
         Hint::UseOtherProfile => {
-            "Run `cgs status` there. If it is lost, run `cgs consent successor --spare-key FILE`".into()
+            "Check the status there. If it is lost, run `cgs consent successor --spare-key FILE`".into()
         }
         Hint::ResumeAfterRestore { contract } => {
             format!("Repeat your withdrawals since the backup, and then run `cgs consent give {}`", word(contract))

@@ -9,7 +9,7 @@ use client::{
 use tasks::{error::Result, members::directory::MemberDirectory};
 
 use crate::{
-    context::{Context, Session},
+    context::{Context, Results, Session},
     hints,
     output::one_line,
 };
@@ -22,6 +22,9 @@ const MAX_TIME: Duration = Duration::from_secs(60);
 
 /// How often a command that waits for a clean room checks whether that waits for an owner.
 const WATCH_INTERVAL: Duration = Duration::from_secs(8);
+
+/// How often a server checks whether its profile has locked data.
+const LOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Countersigns what waits for the profile, and the requests that follow from it. A refusal is only a warning.
 pub(crate) async fn sign_waiting(session: &Session, context: &Context) -> Result {
@@ -79,6 +82,21 @@ pub(crate) fn keep_running(context: &Context) {
     let Ok(profile) = context.active_profile() else { return };
     if let Err(why) = hosting::countersigner::ensure(&profile, crate::passphrase::typed_passphrase()) {
         context.note(format!("warning: could not set up the countersigner, for which clean rooms wait: {why}"));
+    }
+}
+
+/// Starts the background countersigner of the profile that a server has `chosen`, once that locks data, so that the data
+/// stays available after the server has stopped. Never returns.
+pub(crate) async fn outlast_server(chosen: impl Fn() -> Option<String>, context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    loop {
+        if let Some(name) =
+            chosen().filter(|name| profiles.countersigned_contracts(name).is_ok_and(|all| !all.is_empty()))
+        {
+            keep_running(&context.for_step(&name, Results::Hidden));
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(LOCK_INTERVAL).await;
     }
 }
 

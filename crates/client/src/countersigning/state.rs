@@ -62,9 +62,9 @@ pub enum Verdict {
     /// The profile appears to have been restored or copied, and signs nothing until
     /// [`Service::resume_countersigning`](crate::Service::resume_countersigning).
     #[display(
-        "not countersigned, because this profile appears to have been restored or copied. cgs cannot know how much was \
-         disclosed since the backup, nor which withdrawals were lost, including those of single tables. Make sure that \
-         no other profile countersigns for you, and repeat those withdrawals here, before you {}",
+        "not countersigned, because this profile appears to have been restored or copied, or replaces a lost one. cgs \
+         cannot know how much was disclosed, nor which withdrawals were lost, including those of single tables. Make sure \
+         that no other profile countersigns for you, and repeat those withdrawals here, before you {}",
         Hint::GiveConsent
     )]
     Restored,

@@ -158,7 +158,7 @@ impl Service {
             accepted.causes.extend(finding.causes);
         }
         // Only a deposit has this finding.
-        if acceptance.opts_out_of_locks() {
+        if acceptance.covers(&RiskFinding::new(Concern::UnlockedKey, ""), &BTreeSet::new()) {
             accepted.risks.insert(Risk::UnlockedKey.name().to_owned());
             accepted.causes.extend(Concern::UnlockedKey.cause());
         }

@@ -82,12 +82,14 @@ impl Service {
     }
 
     /// Returns everything that the gate finds, including accepted findings, without refusing or warning. Without a
-    /// contract, the findings concern the whole service.
+    /// contract, the findings concern the whole service. For an accepted contract, they include whether a secret is locked.
     ///
     /// # Errors
     /// See [`Self::custody`].
     pub async fn deposit_risks(&self, contract: Option<&str>) -> Result<Vec<RiskFinding>> {
-        Ok(self.examine(contract, Refusals::Report).await?.findings)
+        let Clearance { mut findings, lock_finding, policy, .. } = self.examine(contract, Refusals::Report).await?;
+        findings.extend(lock_finding.filter(|_| policy.is_some_and(|policy| policy.accepted)));
+        Ok(findings)
     }
 
     /// Examines one copy of the service, and starts again if its chain changes meanwhile. The future is boxed because

@@ -152,6 +152,8 @@ fn has(gaps: &[Gap], condition: Condition) -> bool {
 
 fn finding_gap(finding: &RiskFinding) -> Option<Gap> {
     let gap = match finding.concern {
+        // This concerns the next deposit. The stored keys have their own gaps.
+        Concern::UnlockedKey => return None,
         concern if concern.is_advice() => return None,
         concern if concern.is_about_clean_rooms() => Gap::new(Condition::CleanRoom, &finding.text),
         Concern::Unchecked => Gap::unknown(Condition::Service, &finding.text),
@@ -183,8 +185,11 @@ fn countersigning_gaps(standing: &Standing) -> Vec<Gap> {
             Some(unknown(Condition::Countersigning, "another profile countersigns for you").then(Hint::UseOtherProfile))
         }
         Signer::Restored => Some(
-            fails(Condition::Countersigning, "this profile appears to have been restored, and signs nothing")
-                .then(Hint::ResumeAfterRestore { contract }),
+            fails(
+                Condition::Countersigning,
+                "this profile appears to have been restored or replaces a lost one, and signs nothing",
+            )
+            .then(Hint::ResumeAfterRestore { contract }),
         ),
         Signer::Unapproved => Some(
             unknown(
@@ -208,7 +213,7 @@ fn countersigning_gaps(standing: &Standing) -> Vec<Gap> {
             let why = "you provided that key without a lock, or also under another contract";
             gaps.push(Gap::for_key(Condition::Countersigning, key, why, AGAIN));
         } else if is_signing && Some(key.seqno) <= *limits_lost_until {
-            let why = "a restore or a rollback has lost count of what was disclosed";
+            let why = "a restore, a rollback or the loss of a profile has lost count of what was disclosed";
             gaps.push(Gap::for_key(Condition::Countersigning, key, why, AGAIN));
         }
         if !key.is_tied {

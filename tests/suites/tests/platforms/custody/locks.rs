@@ -8,7 +8,11 @@ mod histories;
 use std::{fs, path::PathBuf, pin::pin, process::Command, time::Duration};
 
 use attestation::snp::ChipKey;
-use client::{PinPolicy, Profiles, Service, countersigning::Verdict};
+use client::{
+    PinPolicy, Profiles, Service,
+    countersigning::Verdict,
+    custody::{Acceptance, Concern},
+};
 use serde_json::{Value, json};
 use simulated_guest::Claims;
 use suites::{
@@ -277,6 +281,13 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         owner("contract list")?.expect_success("cgs contract list")?;
         assert!((0..10).any(|_| room.post(&key).is_ok_and(|answer| answer.status == 200)));
 
+        // It also sends a deletion that the service has missed, without which it would sign nothing more.
+        owner(&format!("secret put {CONTRACT} more --value v {ACCEPT}"))?.expect_success("cgs secret put")?;
+        let profiles = Profiles::in_directory(world.strict.profiles(&world.profile));
+        profiles.keep_withdrawal(&world.profile, None, &client::AccessWithdrawal::secret(CONTRACT, "more"))?;
+        assert!((0..10).any(|_| room.post(&key).is_ok_and(|answer| answer.status == 200)));
+        assert_eq!(error_code(&room, &format!("/{}", world.secret(1, "more")))?, "SecretNotFound");
+
         world.strict.service.pass(&world.custom_rules().await?).await?;
         assert_eq!(error_code(&room, &key)?, "RulesChanged");
         let restarted = start("restarted")?.ready()?;
@@ -290,6 +301,29 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         owner(&give)?.expect_success("cgs consent give")?;
         assert!((0..10).any(|_| restarted.post(&key).is_ok_and(|answer| answer.status == 200)));
         assert_eq!(error_code(&room, &key)?, "RulesChanged");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d244_typed_passphrase_reaches_the_countersigner_but_not_its_environment() -> Result<()> {
+    isolated(async |host| {
+        let world = World::start(&host).await?;
+        let profiles = world.strict.profiles(&world.profile);
+        let script = format!(
+            "openssl pkcs8 -topk8 -in \"$KEY\" -passout pass:staple -out encrypted && cp encrypted \"$KEY\" && \
+             echo staple | script -qec '\"$CGS\" secret put {CONTRACT} rows --value hunter2 {ACCEPT}' /dev/null"
+        );
+        let mut typing = Command::new("sh");
+        typing.args(["-c", &script]).current_dir(&host.directory).env("CGS", suites::cgs_binary());
+        typing.env("KEY", &world.strict.service.consortium.members[1].key_file).env("CGS_PROFILE_DIR", &profiles);
+        suites::run(typing.env("CGS_COUNTERSIGNER", "on"))?.expect_success("cgs secret put")?;
+
+        let answer = world.node(0).api(None)?.post_json(&path(&world.secret(1, "rows")), &world.room.request()).await?;
+        assert_eq!(world.room.unwrap(&answer)?, "hunter2");
+        let id = fs::read_to_string(profiles.join(format!(".countersigners/{}/countersigner.pid", world.profile)))?;
+        assert!(!fs::read_to_string(format!("/proc/{}/environ", id.trim()))?.contains("staple"));
         Ok(())
     })
 }
@@ -357,6 +391,18 @@ fn d243_key_that_a_hidden_copy_has_without_a_lock_is_never_called_protected() ->
         let outsider = &world.strict.service.consortium.members[2].name;
         let refused = world.run_with("off", outsider, &format!("secret put {CONTRACT} key --value v {ACCEPT}"))?;
         assert!(refused.code == 13 && refused.stderr.contains("--accept unlocked-key"), "{refused:?}");
+        // The browser shows these findings, and accepts their causes.
+        for (name, concern) in [(&world.profile, Concern::FirstLock), (outsider, Concern::UnlockedKey)] {
+            let service = Service::open(&world.point(name, 0)?, name, PinPolicy::Enforce).await?;
+            let findings = service.deposit_risks(Some(CONTRACT)).await?;
+            let found = findings.into_iter().find(|finding| finding.concern == concern).ok_or("no finding")?;
+            if found.is_blocking() {
+                service.accept_risks(&Acceptance::from_causes(found.causes)).await?;
+            }
+        }
+        world
+            .run_with("off", outsider, &format!("secret put {CONTRACT} key --value v {ACCEPT}"))?
+            .expect_success("put")?;
 
         let copy = world.fork(0).await?;
         world.succeed(&format!("secret put {CONTRACT} rows --value hunter2 {ACCEPT} --accept unlocked-key"))?;
