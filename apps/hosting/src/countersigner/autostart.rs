@@ -65,9 +65,9 @@ mod tests {
 
     #[test]
     fn d244_paths_stay_single_words_of_the_unit() {
-        let arguments = ["--profile-dir".into(), "/home/zoë/a \"b\" 100%\n$HOME".into()];
+        let arguments = ["--profile-dir".into(), "/srv/zoë/a \"b\" 100%\n$HOME".into()];
         let unit = unit(Path::new("/opt/my cgs"), &arguments, Some(Path::new("/run/p%")));
-        let expected = r#"ExecStart="/opt/my cgs" "--profile-dir" "/home/zo\xc3\xab/a \"b\" 100%%\n$$HOME""#;
+        let expected = r#"ExecStart="/opt/my cgs" "--profile-dir" "/srv/zo\xc3\xab/a \"b\" 100%%\n$$HOME""#;
         assert!(unit.lines().any(|line| line == expected), "{unit}");
         assert!(unit.contains("\nEnvironment=\"CGS_PASSPHRASE_FILE=/run/p%%\"\n"), "{unit}");
     }

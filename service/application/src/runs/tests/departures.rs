@@ -128,7 +128,8 @@ fn d243_spare_key_cannot_name_a_successor_that_has_already_inherited() {
 
 #[test]
 fn d244_query_waits_seven_days_for_an_owners_machine() {
-    let mut world = World::with_last_links();
+    let mut world = World::with_query(|_| json!({"language": "people_3"}));
+    world.set_unit(Some("rho"));
     world.switch_to_level(protocol::LEVEL_9);
     world.nominate();
     world.ask("q", 60).unwrap();

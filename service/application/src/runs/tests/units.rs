@@ -27,7 +27,7 @@ impl World {
         self.tx = commit(self.tx.clone());
     }
 
-    fn set_unit(&mut self, unit: Option<&str>) {
+    pub(super) fn set_unit(&mut self, unit: Option<&str>) {
         self.change_terms(|terms| terms["budgets"][0]["unit"] = unit.into());
     }
 

@@ -340,9 +340,9 @@ fn d243_recovery_needs_the_owners_approval_and_a_new_clean_room() -> Result<()> 
         world.strict.everyone(&["member", "recover"])?;
         suites::wait_until_recovered(world.node(0)).await?;
         world.strict.service.consortium.activate(&world.strict.service.api()?).await?;
+        world.run_with("off", &world.profile, &format!("service verify {ACCEPT}"))?;
         assert_eq!(world.release().await?, None);
         assert_eq!(world.offer(&world.profile, 0).await?, Some(Verdict::Unapproved));
-        world.run_with("off", &world.profile, &format!("service verify {ACCEPT}"))?;
         world.succeed(&format!("consent give {CONTRACT}"))?;
         assert!(world.release().await?.is_some_and(|grant| grant.contains(DATA_KEY)));
         Ok(())
