@@ -151,11 +151,12 @@ class Study:
         self._ada.cgs("job run", self._jobs.contract, "total", codes=(REFUSED,))
 
     def resume_after_recovery(self) -> None:
-        """Gives Birch's consent again, and admits a job runner that trusts the new service certificate."""
+        """Has each owner give its consent, and admits a job runner that trusts the new service certificate."""
         for owner in self._consortium.owners:
             owner.cgs("service acknowledge")
         self.check_withdrawal()
-        self._birch.cgs("consent give", self._jobs.contract)
+        for owner in self._consortium.owners:
+            owner.cgs("consent give", self._jobs.contract)
         self._admit(self._jobs, replaces=True)
 
     def _room(self, contract: str, workload: Workload) -> Room:

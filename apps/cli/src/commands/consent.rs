@@ -57,7 +57,8 @@ pub(crate) enum ConsentCommand {
     Withdraw(ContractArgs),
     /// Give your consent again after withdrawing it, or to resume countersigning
     ///
-    /// A profile stops countersigning if it was restored, and after a recovery, an upgrade or a new constitution.
+    /// A profile stops countersigning if it was restored, and after a recovery, an upgrade or a new
+    /// constitution.
     ///
     ///   cgs consent give trial
     #[command(verbatim_doc_comment)]

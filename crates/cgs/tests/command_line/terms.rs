@@ -108,7 +108,7 @@ fn renewal_requires_parties_of_both_contracts() {
     assert!(shown.contains("one, which ends when"), "{shown}");
     for command in ["contract show two", "proposal show two", "review two"] {
         let said = ada.run_line(&format!("{command} --verbose")).expect_exit(0);
-        assert!(said.contains(removal) && said.contains("no result review"), "{command}: {said}");
+        assert!(said.contains(removal) && said.contains("results do not need approval"), "{command}: {said}");
     }
     ada.approve("two").expect_exit(0);
     let accepted = founder.run_line("contract show two").expect_exit(0);

@@ -184,7 +184,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     }
     let report = birch.run_json(&format!("service verify {TRUST}"));
     assert_eq!(report["quorums"]["current"]["threshold"], 2);
-    helio.expect("service info", 0, "2 of 3 active");
+    helio.expect("service info", 0, "3 of 3 active");
 
     let (second, options) = founder();
     ada.expect("join --name ada", 0, "--profile with a new name");

@@ -133,8 +133,9 @@ impl Consortium {
         assert_eq!(self.founder.run_json("user-document list"), json!([]));
     }
 
-    /// The control: the recorder does see each deposit that passes the gate.
+    /// The control: the recorder does see each deposit that passes the gate, unless it is locked.
     fn assert_passed(&self, deposits: &[Deposit]) {
+        let has_tee = !self.founder.online("me", async |service| service.quote().await).is_virtual();
         self.for_each_deposit(deposits, |server, _, deposit, response, is_seen| {
             let expected = match (server.interface, deposit) {
                 // The service refuses a sealed text on the ordinary route, but it has received the text by then.
@@ -143,7 +144,8 @@ impl Consortium {
                 _ => 303,
             };
             let case = format!("{:?}, {deposit:?}: {response:#?}", server.interface);
-            assert!(is_seen && response.status == expected, "{case}");
+            let is_locked = has_tee && !matches!(deposit, Deposit::SealedText);
+            assert!(is_seen != is_locked && response.status == expected, "{case}");
         });
     }
 
@@ -223,7 +225,7 @@ fn transferable_key_stops_every_interface() {
     consortium.log_in();
     succeed(
         &consortium.birch,
-        &["service verify --accept unattested-program --accept unlocked-key", "member activate"],
+        &["service verify --accept unattested-program", "member activate"],
     );
     consortium.show_study();
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unproven-custody", "Service key");
@@ -279,17 +281,19 @@ fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
 #[test]
 #[ignore = "slow"]
 fn deposit_forms_show_the_risks_and_the_advice() {
-    let consortium = with_study();
-    consortium.join("--no-recovery-share");
+    let consortium = Consortium::found();
+    succeed(&consortium.founder, &["contract create study --file text.json --party member0"]);
+    consortium.founder.decide("contract propose study");
+    consortium.join("");
     for interface in [Interface::WebUi, Interface::Portal] {
         let server = consortium.serve(interface);
         let client = server.client("lea");
         let data = client.get("/ui/contracts/study/data");
-        assert!(data.text.contains("are not sent while") && data.text.contains("One member alone"), "{data:#?}");
+        assert!(data.text.contains("are not sent while") && data.text.contains("nor been shown"), "{data:#?}");
         let fields = [("form_token", data.field("form_token")), ("name", "empty")];
         let retry = client.upload("/ui/contracts/study/secrets", &fields);
         for page in [data.text, retry.text] {
-            assert!(page.contains("ignore your withdrawal"), "{page}");
+            assert!(page.contains("You are not a party"), "{page}");
         }
     }
 }
@@ -298,7 +302,7 @@ fn deposit_forms_show_the_risks_and_the_advice() {
 #[ignore = "slow"]
 fn portal_needs_two_signers_to_accept_risk_and_one_to_withdraw_consent() {
     let consortium = with_study();
-    consortium.join("--no-recovery-share");
+    consortium.join("");
     let server = consortium.serve(Interface::Portal);
     let [lea, lou, kim] = ["lea", "lou", "kim"].map(|person| server.client(person));
     let page = lea.get(RISKS_PAGE);
@@ -310,7 +314,7 @@ fn portal_needs_two_signers_to_accept_risk_and_one_to_withdraw_consent() {
     let asked = accept(&lea, "yes").location;
     assert!(asked.starts_with("/desk/requests/"), "{asked}");
     let request = lou.get(&asked);
-    assert!(request.text.contains("One member alone"), "{request:#?}");
+    assert!(request.text.contains("existing-contract"), "{request:#?}");
     assert!(!consortium.recorder.has_seen(SECRET));
     assert!(!send_key(&consortium, &kim, token));
     let signed = lou.post(&format!("{asked}/confirm"), &[("digest", request.field("digest"))]);
