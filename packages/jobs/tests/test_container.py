@@ -8,7 +8,8 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 from cgs.transport import Endpoint
@@ -43,8 +44,11 @@ def first_process(directory, port):
 
 
 def terminate(process):
-    """Sends SIGTERM to the runner, which is in the process group of `unshare`. That program ignores the signal."""
-    os.killpg(process.pid, signal.SIGTERM)
+    """Sends SIGTERM to the child of `unshare`. Like a container runtime, this spares the runner's own children."""
+    for status in Path("/proc").glob("[0-9]*/status"):
+        with suppress(OSError):
+            if f"\nPPid:\t{process.pid}\n" in status.read_text(errors="replace"):
+                os.kill(int(status.parent.name), signal.SIGTERM)
     return process.wait(60)
 
 

@@ -110,7 +110,12 @@ impl Service {
     /// to limit the nesting depth of its callers' types.
     pub(crate) fn custody_report<'a>(&'a self, programs: &'a TrustedPrograms) -> Reporting<'a> {
         Box::pin(async move {
-            let survey = self.survey_trusting(self.custody().await?, Refusals::Report, programs).await?;
+            let custody = self.custody().await?;
+            let has_keys =
+                custody.head().is_some() && (self.calling_member().is_some() || self.connection().has_token());
+            let stale = async { if has_keys { self.stale_keys().await } else { Ok(Vec::new()) } };
+            let (survey, stale) = tokio::join!(self.survey_trusting(custody, Refusals::Report, programs), stale);
+            let survey = survey?;
             let mut key = RecoveryKeyStatus::NoShare;
             if let Some(caller) = &survey.caller {
                 let confirmation = survey.custody.confirmations.get(&caller.id);
@@ -125,12 +130,10 @@ impl Service {
             let mut deposits = Vec::new();
             let mut stale_keys = Vec::new();
             if survey.is_open && (self.connection().has_token() || survey.caller.is_some()) {
-                let can_deposit = survey.caller.as_ref().is_none_or(Member::is_active);
-                let (readers, stale) = tokio::join!(
-                    async { if can_deposit { self.deposit_readers(&survey).await } else { Ok(Vec::new()) } },
-                    async { if has_chain { self.stale_keys().await } else { Ok(Vec::new()) } }
-                );
-                deposits = Refusals::Report.apply(readers, "your deposits", &mut risks)?;
+                if survey.caller.as_ref().is_none_or(Member::is_active) {
+                    deposits =
+                        Refusals::Report.apply(self.deposit_readers(&survey).await, "your deposits", &mut risks)?;
+                }
                 stale_keys = Refusals::Report.apply(stale, "the service's keys", &mut risks)?;
             }
             risks.extend(stale_keys.iter().map(describe_stale_key));
