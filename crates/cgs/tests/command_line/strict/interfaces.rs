@@ -223,10 +223,7 @@ fn transferable_key_stops_every_interface() {
     consortium.decide_study_alone();
     consortium.invite("");
     consortium.log_in();
-    succeed(
-        &consortium.birch,
-        &["service verify --accept unattested-program", "member activate"],
-    );
+    succeed(&consortium.birch, &["service verify --accept unattested-program", "member activate"]);
     consortium.show_study();
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unproven-custody", "Service key");
 }
