@@ -58,6 +58,12 @@ class Outcome:
     def steps(self, result: str) -> list[str]:
         return [step["name"] for step in self.report["steps"] if step["result"] == result]
 
+    def assert_owners_are_protected_by_default(self) -> None:
+        commands = [command for step in self.report["steps"] for command in step["commands"]]
+        lines = [run["output"]["guarantee"]["text"] for run in commands if run["command"].startswith("cgs status ")]
+        assert lines == ["the guarantee holds for your data"] * 4
+        assert not [run["command"] for run in commands if "--accept" in run["command"]]
+
 
 class Host:
     """A directory with a Genoa chip, in which the check runs."""

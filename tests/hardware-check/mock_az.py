@@ -9,6 +9,7 @@ It follows the reference of azure-cli 2.91 and of the Container Instances API 20
 
 Each group gets a loopback address of its own in /etc/hosts, and a new chip. The evidence has Microsoft's genuine
 endorsement of utility VM 103, because nobody else can sign one. The container policy is measured, but not enforced.
+MOCK_UTILITY_VM can name the outside sample that endorses utility VM 104 instead.
 
 Environment variables, each with the end of a container group's name:
     MOCK_MILAN         its first deployment lands on a Milan processor
@@ -38,6 +39,7 @@ GROUP, LOCATION = "rented", "westeurope"
 CONTAINER_GROUP = "Microsoft.ContainerInstance/containerGroups"
 STORAGE_ACCOUNT = "Microsoft.Storage/storageAccounts"
 SAMPLE = REPOSITORY / "tests/data/attestation/caci/signing/attestation.json"
+MEASUREMENT_104 = "4904167aa9102a7557b97ac102469f50289d5be76036fcbb8107897ee146a6184772c4ea6e3f050a1bac6951c285bc89"
 # Replaces the simulated endorsement with the genuine one in $0, and then runs the command.
 WITH_ENDORSEMENT = """set -e
 cp -r "$UVM_SECURITY_CONTEXT_DIR" context && chmod -R u+w context && cp "$0" context/reference-info-base64
@@ -138,8 +140,10 @@ def programs(group: Path) -> list[Program]:
     description = json.loads((group / "group.json").read_text())
     containers, storage = description["containers"], Path(description["storage"])
     sample = json.loads(SAMPLE.read_text())["report"]["snpCACI"]
-    (group / "endorsement").write_text(sample["uvmEndorsements"])
-    measurement = base64.b64decode(sample["attestation"])[0x90:0xC0].hex()
+    endorsement, measurement = sample["uvmEndorsements"], base64.b64decode(sample["attestation"])[0x90:0xC0].hex()
+    if newer := os.environ.get("MOCK_UTILITY_VM"):
+        endorsement, measurement = base64.b64encode(Path(newer).read_bytes()).decode(), MEASUREMENT_104
+    (group / "endorsement").write_text(endorsement)
 
     def attested(command: Words) -> Words:
         guest = ["--profile", "azure-container", "--security-policy", "policy", "--measurement", measurement]

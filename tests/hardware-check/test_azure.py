@@ -65,6 +65,13 @@ def interrupted(tmp_path_factory: pytest.TempPathFactory) -> tuple[Azure, Outcom
     return azure, azure.check("--yes", MOCK_INTERRUPTS="node-1")
 
 
+def test_guarantee_holds_with_a_current_utility_vm(tmp_path: Path) -> None:
+    sample = REPOSITORY / os.environ["CGS_SAMPLES"] / "attestation/uvm/uvm_0.2.10.cose"
+    outcome = Azure(tmp_path).check("--yes", MOCK_UTILITY_VM=str(sample))
+    assert (outcome.code, outcome.last_line) == (0, "guarantee: holds"), outcome.output
+    outcome.assert_owners_are_protected_by_default()
+
+
 def test_old_utility_vm_is_the_only_reason_after_every_step_has_run(completed: tuple[Azure, Outcome]) -> None:
     _, outcome = completed
     assert (outcome.code, outcome.report["result"]) == (1, "passed"), outcome.output

@@ -17,6 +17,7 @@ def test_guarantee_holds_on_a_patched_host(tmp_path: Path) -> None:
 
     assert (outcome.code, outcome.last_line) == (0, "guarantee: holds"), outcome.output
     assert outcome.steps("passed") == ALL_STEPS.split()
+    outcome.assert_owners_are_protected_by_default()
     report = outcome.report
     assert report["guarantee"] == {"holds": True, "reasons": []}
     assert (report["protection"], report["keysSurviveRestart"]) == ("program-attested", True)

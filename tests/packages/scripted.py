@@ -27,6 +27,8 @@ class Sidecar:
     script: list[Answer]
     seen: list[tuple[str, str, bytes]] = field(default_factory=list)
     """Method, path and body of the requests."""
+    processes: list[str | None] = field(default_factory=list)
+    """The sidecar process that each request has named."""
     elsewhere: str = ""
     """URL to which its answers redirect."""
     settings: dict[str, str] = field(default_factory=dict)
@@ -52,6 +54,7 @@ class Handler(BaseHTTPRequestHandler):
         """Answers."""
         body = self.rfile.read(int(self.headers.get("content-length") or 0))
         self.sidecar.seen.append((self.command, self.path, body))
+        self.sidecar.processes.append(self.headers["x-cgs-sidecar-process"])
         script = self.sidecar.script
         answer = script.pop(0) if len(script) > 1 else script[0]
         if answer is None:

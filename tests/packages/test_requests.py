@@ -29,6 +29,20 @@ def test_a_charge_is_repeated_under_one_id_until_it_is_answered(programs: Progra
     assert len({body for _, _, body in played.seen}) == 1
 
 
+def test_d243_program_keeps_naming_the_sidecar_that_gave_it_locked_data(programs: Programs) -> None:
+    def attached(process: bytes) -> bytes:
+        return b"HTTP/1.1 200 OK\r\nx-cgs-sidecar-process: " + process + b'\r\ncontent-length: 13\r\n\r\n{"value":"v"}'
+
+    with sidecar(attached(b"first"), attached(b"second"), (409, refusal("SidecarRestarted"))) as played:
+        said = programs.call(
+            played,
+            '[room.with_timeout(9).secret("a"), room.secret("b"), room.secret("c")]',
+            '[await room.withTimeout(9).secret("a"), await room.secret("b"), await room.secret("c")]',
+        )
+    assert said.startswith("SidecarRestarted: ")
+    assert played.processes == [None, "first", "first"]
+
+
 def test_a_charge_that_may_have_been_made_is_not_called_refused(programs: Programs) -> None:
     with sidecar(None, (503, refusal("PrimaryNotFound"))) as played:
         said = programs.call(

@@ -108,6 +108,10 @@ class Report:
         """Whether every step has run, and nothing counts against the guarantee."""
         return self.facts["result"] == "passed" and not self._reasons
 
+    @property
+    def has_reasons(self) -> bool:
+        return bool(self._reasons)
+
     def verdict(self) -> str:
         return "holds" if self.holds else "does not hold: " + "; ".join(self._reasons)
 

@@ -62,6 +62,7 @@ class Study:
         self._agree(self._jobs)
         self._admit(self._jobs, replaces=False)
         self._provide(self._jobs)
+        self._check_guarantee(self._jobs)
         self._approve_job(self._jobs)
 
     def run_job(self) -> None:
@@ -90,6 +91,7 @@ class Study:
         self._agree(room)
         self._admit(room, replaces=False)
         self._provide(room, "--publish-values")
+        self._check_guarantee(room)
         # Unlike `cgs query propose`, these commands download no Python packages.
         self._ada.cgs("user-document create queries.wards --contract queries --file wards.json")
         self._ada.cgs("user-document propose queries.wards")
@@ -185,6 +187,13 @@ class Study:
     def _provide(self, room: Room, *options: str) -> None:
         for owner, table in ((self._ada, "patients.csv"), (self._birch, "claims.csv")):
             owner.cgs("data provide", room.contract, table, "--to", room.data, *options)
+
+    def _check_guarantee(self, room: Room) -> None:
+        """Records what an owner's own line objects to, unless the report already has a reason."""
+        for owner in self._consortium.owners:
+            line = owner.cgs("status", room.contract)["guarantee"]
+            if not line["holds"] and not self._report.has_reasons:
+                self._report.add_reason(f"for {owner.name}, {line['text']}")
 
     def _approve_job(self, room: Room) -> None:
         self._ada.cgs("job propose", room.contract, "total.py", "--runs", "5", "--vote")

@@ -1,33 +1,18 @@
 //! Countersigns the disclosures under the contracts in which the profile's owner has locked data (D153).
 
-use std::time::Duration;
-
-use client::{TxId, countersigning::Round};
+use client::{
+    TxId,
+    countersigning::{Round, Rounds},
+};
 
 use crate::{agent::Inner, reply::Failure};
 
-/// The pause after a failure, and between looks at a profile that countersigns nothing.
-const PAUSE: Duration = Duration::from_secs(1);
-
 /// Polls the service, which responds as soon as something waits. Never returns.
 pub(crate) async fn run(agent: &Inner) {
-    let mut after = None;
-    let mut problems = Vec::new();
+    let mut rounds = Rounds::default();
     loop {
-        let found = match countersign(agent, after.take()).await {
-            Ok(round) => {
-                after = round.read_at;
-                round.refusals()
-            }
-            Err(why) => vec![why.message()],
-        };
-        for why in found.iter().filter(|why| !problems.contains(*why)) {
-            tracing::warn!(%why, "disclosures wait for this agent");
-        }
-        problems = found;
-        if after.is_none() {
-            tokio::time::sleep(PAUSE).await;
-        }
+        let outcome = countersign(agent, rounds.after).await;
+        rounds.finish(outcome.map_err(|why| why.message())).await;
     }
 }
 

@@ -147,11 +147,7 @@ async fn inbox(
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     link.follow().await?;
     let service = workspace.upstream().service().await?;
-    let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
-        None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),
-        Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused, or is not countersigned"),
-    });
-    if let Err(why) = resending.await {
+    if let Err(why) = service.resend_withdrawals_in_background().await {
         tracing::warn!(%why, "a withdrawal is still pending");
     }
     let problem = match workspace.member() {

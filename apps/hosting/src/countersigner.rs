@@ -9,11 +9,11 @@ use std::{
     io::{self, Write as _},
     os::unix::process::CommandExt as _,
     path::{self, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
-use client::{ClientError, LiveService, PinPolicy, ProfileSource, Service};
+use client::{ClientError, LiveService, PinPolicy, ProfileSource, countersigning::Rounds};
 use crypto::Zeroizing;
 use process::{logging, signals::stop_requested};
 use tasks::{
@@ -27,10 +27,7 @@ use crate::{ActiveProfile, background::Background, child_process::Process};
 /// The environment variable that, set to `off`, keeps commands from starting the process.
 pub const SWITCH: &str = "CGS_COUNTERSIGNER";
 
-/// The pause after a failure.
-const PAUSE: Duration = Duration::from_secs(1);
-
-/// How long a pending withdrawal is left to the command that has made it, which may still be checking it.
+/// How long a pending withdrawal is left to the program that has made it.
 const RESEND_DELAY: Duration = Duration::from_secs(5);
 
 /// Returns the profile's countersigner. It holds a lock on its directory for as long as it runs.
@@ -65,11 +62,25 @@ pub fn ensure(profile: &ActiveProfile<'_>, passphrase: Option<Zeroizing<String>>
     let mut command = this_program();
     // Relative paths in the environment must keep their meaning.
     command.args(arguments(profile)?).current_dir(".");
-    // Any process of the user could read the environment for as long as this one runs.
-    let (input, mut writer) = io::pipe()?;
-    passphrase.map_or(Ok(()), |typed| writer.write_all(typed.as_bytes()))?;
-    Process::start_with_input(command, input.into(), &background.log(), None)?.detach();
+    Process::start_with_input(command, as_input(&passphrase.unwrap_or_default())?, &background.log(), None)?.detach();
     autostart::install(&background.directory, &arguments(profile)?)
+}
+
+/// Passes a passphrase in a pipe, because any process of the user could read the environment.
+fn as_input(passphrase: &str) -> io::Result<Stdio> {
+    let (input, mut writer) = io::pipe()?;
+    writer.write_all(passphrase.as_bytes())?;
+    Ok(input.into())
+}
+
+/// Keeps the process from sending pending withdrawals while the result exists, because a command can still find that its
+/// own are invalid.
+pub fn hold_withdrawals(profile: &ActiveProfile<'_>) -> Option<File> {
+    File::create(resending_lock(profile)).ok().filter(|file| file.try_lock_shared().is_ok())
+}
+
+fn resending_lock(profile: &ActiveProfile<'_>) -> PathBuf {
+    background(profile).directory.join("resending.lock")
 }
 
 fn is_needed(profile: &ActiveProfile<'_>) -> bool {
@@ -79,7 +90,7 @@ fn is_needed(profile: &ActiveProfile<'_>) -> bool {
 
 /// Countersigns, and sends pending withdrawals, until the profile has nothing left to countersign, its key cannot be opened,
 /// or a signal arrives. Returns at once if another process does so.
-pub async fn run(profile: &ActiveProfile<'_>) -> Result {
+pub async fn run(profile: &ActiveProfile<'_>, passphrase: fn() -> Option<Zeroizing<String>>) -> Result {
     logging::detach();
     let background = background(profile);
     make_directory(&background.directory)?;
@@ -94,60 +105,46 @@ pub async fn run(profile: &ActiveProfile<'_>) -> Result {
     background.record(std::process::id())?;
     tokio::select! {
         stopped = stop_requested() => return Ok(stopped?),
-        ended = countersign(profile) => ended?,
+        ended = countersign(profile, passphrase) => ended?,
     }
     autostart::remove(&background.directory)
 }
 
-async fn countersign(profile: &ActiveProfile<'_>) -> Result {
+async fn countersign(profile: &ActiveProfile<'_>, passphrase: fn() -> Option<Zeroizing<String>>) -> Result {
     let program = env::current_exe()?;
     let connect = || LiveService::new(ProfileSource::new(profile.profiles, &profile.name, PinPolicy::Enforce));
     let mut live = connect();
-    let mut after = None;
-    let mut reported = Vec::new();
+    let mut rounds = Rounds::default();
     let mut pending_since = None;
     while is_needed(profile) {
         // An upgrade has replaced the program's file.
         if program.exists() && env::current_exe().is_ok_and(|running| running != program) {
-            return Err(TaskError::file(&program)(Command::new(&program).args(arguments(profile)?).exec()));
+            let input = passphrase().map_or(Ok(Stdio::inherit()), |typed| as_input(&typed))?;
+            return Err(TaskError::file(&program)(
+                Command::new(&program).args(arguments(profile)?).stdin(input).exec(),
+            ));
         }
         let is_pending = profile.profiles.pending_withdrawals(&profile.name).is_ok_and(|all| !all.is_empty());
         pending_since = is_pending.then(|| pending_since.unwrap_or_else(Instant::now));
         let round = async {
             let service = live.service().await?;
-            if pending_since.is_some_and(|since| since.elapsed() >= RESEND_DELAY) {
-                resend_withdrawals(&service).await;
+            // The profile signs for no copy that lacks its withdrawal, so its other data would wait too.
+            if pending_since.is_some_and(|since| since.elapsed() >= RESEND_DELAY)
+                && let Ok(turn) = File::create(resending_lock(profile))
+                && turn.try_lock().is_ok()
+            {
+                // The round that follows reports a service that cannot be reached.
+                drop(service.resend_withdrawals_in_background().await);
             }
-            service.countersign(after.take()).await
+            service.countersign(rounds.after).await
         };
-        let problems = match Box::pin(round).await {
-            Ok(round) => {
-                after = round.read_at;
-                round.refusals()
-            }
+        let outcome = Box::pin(round).await;
+        match outcome {
             Err(why @ (ClientError::Passphrase { .. } | ClientError::Content { .. })) => return Err(why.into()),
-            Err(why) => {
-                live = connect();
-                vec![why.to_string()]
-            }
-        };
-        for why in problems.iter().filter(|why| !reported.contains(*why)) {
-            tracing::warn!(%why, "clean rooms may be waiting for this profile");
+            Err(_) => live = connect(),
+            Ok(_) => {}
         }
-        reported = problems;
-        if after.is_none() {
-            tokio::time::sleep(PAUSE).await;
-        }
+        rounds.finish(outcome.map_err(|why| why.to_string())).await;
     }
     Ok(())
-}
-
-/// A profile signs for no copy that lacks its withdrawal, so its other data would wait too.
-async fn resend_withdrawals(service: &Service) {
-    let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
-        None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),
-        Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused"),
-    });
-    // The round that follows reports a service that cannot be reached.
-    drop(Box::pin(resending).await);
 }

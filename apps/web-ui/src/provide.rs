@@ -321,6 +321,14 @@ async fn remove(
     let (contract, name) = (contract.as_str(), name.as_str());
     let owner = AgentOwner::reporting(&site);
     describe_signature(&format!("remove the data set {name} from {contract}"));
+    if let Some(guard) = site.signing_guard() {
+        guard.before().await?;
+    }
+    if let Some((profiles, profile)) = site.agent.profile()
+        && let Err(why) = provide::destroy_keys(&profiles, &profile, contract, name)
+    {
+        tracing::warn!(%why, "could not destroy the data's keys");
+    }
     let removal = |service: Arc<Service>| async move {
         let owner = owner.on(&service);
         let removed = async { Removal::plan(contract, name, &owner).await?.run().await };
@@ -331,11 +339,6 @@ async fn remove(
         Err(why) => {
             if why.code().as_deref() != Some(FAILED) {
                 // The host may have blocked a read before the profile kept the withdrawal.
-                if let Some((profiles, profile)) = site.agent.profile()
-                    && let Err(why) = provide::destroy_salts(&profiles, &profile, contract, Some(name))
-                {
-                    tracing::warn!(%why, "could not destroy the keys of uploaded files");
-                }
                 site.withdraw(contract, &[AccessWithdrawal::secret(contract, name)]).await?;
             }
             Err(why.into())

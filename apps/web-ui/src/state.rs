@@ -140,7 +140,7 @@ impl Site {
         Ok(())
     }
 
-    fn signing_guard(&self) -> Option<Arc<dyn SigningGuard>> {
+    pub(crate) fn signing_guard(&self) -> Option<Arc<dyn SigningGuard>> {
         match user::current_user() {
             Some(person) => Some(person.guard.clone()),
             None if self.is_for_several => Some(Arc::new(DenyAllGuard)),

@@ -7,6 +7,7 @@
 mod approval;
 mod last_link;
 mod offer;
+mod rounds;
 mod standing;
 mod state;
 
@@ -36,6 +37,7 @@ use crate::{
 use approval::Approvals;
 pub use offer::SuccessorOffer;
 pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
+pub use rounds::Rounds;
 pub(crate) use standing::{Signer, Standing};
 use state::Divergence;
 pub use state::Verdict;
@@ -66,15 +68,6 @@ pub struct Round {
     /// The transaction at which the service was read.
     pub read_at: Option<TxId>,
     diverged: Vec<Divergence>,
-}
-
-impl Round {
-    /// Describes each contract for which the profile has refused to sign.
-    #[must_use]
-    pub fn refusals(&self) -> Vec<String> {
-        let refused = self.verdicts.iter().filter(|(_, verdict)| *verdict != Verdict::Signed);
-        refused.map(|(contract, verdict)| format!("{contract:?} is {verdict}")).collect()
-    }
 }
 
 /// The response to a countersigner's deposit or withdrawal.
@@ -165,12 +158,17 @@ impl Profiles {
             .map_or_else(|| vec![contract.to_owned()], |own| own.contracts.iter().cloned().collect()))
     }
 
-    /// Destroys the lock keys of a secret that `withdrawal` deletes. No copy of the service can release it afterwards.
+    /// Stops signing for a contract under which a profile has locked data, and destroys its keys. Call this before
+    /// [`Service::leave_countersigning`], because the host can stall even the connection. Returns whether it had any.
     ///
     /// # Errors
     /// See [`Self::countersigned_contracts`].
-    pub fn destroy_locks(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.countersigning_file(name)?.destroy_locks(withdrawal)
+    pub fn leave_locked(&self, name: &str, contract: &str) -> Result<bool> {
+        let file = self.countersigning_file(name)?;
+        match file.read()?.first_contract(contract) {
+            Some(first) if file.keyrings()?.contains_key(first) => file.leave(first).map(|()| true),
+            _ => Ok(false),
+        }
     }
 
     pub(crate) fn countersigning_file(&self, name: &str) -> Result<StateFile> {

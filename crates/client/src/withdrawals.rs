@@ -41,7 +41,8 @@ impl Profiles {
     }
 
     /// Keeps a withdrawal in a profile. Call this before [`Service::open`], which fails if the host blocks the service.
-    /// If `member` is given, only that member will send the withdrawal. A profile without credentials keeps nothing.
+    /// If `member` is given, only that member will send the withdrawal. A profile without credentials keeps nothing. A
+    /// deletion destroys the secret's lock keys at once.
     ///
     /// # Errors
     /// See [`Self::load`]. Also fails if an ID is invalid.
@@ -261,8 +262,7 @@ impl Service {
     fn keep_withdrawal(&self, withdrawal: &AccessWithdrawal) -> Result<PendingWithdrawal> {
         let entry = PendingWithdrawal::new(withdrawal, self.calling_member())?;
         self.countersigned_withdrawals().retain(|earlier| earlier != withdrawal);
-        let enforced =
-            self.countersigning_file().map(|file| file.withdraw(withdrawal).and(file.destroy_locks(withdrawal)));
+        let enforced = self.countersigning_file().map(|file| file.withdraw(withdrawal));
         let kept = self.withdrawal_file().map(|file| file.add(&entry));
         if let Some(why) = enforced.into_iter().chain(kept).find_map(Result::err) {
             tracing::warn!(%why, "the withdrawal could not be kept in the profile");
@@ -332,9 +332,6 @@ impl Service {
         entry: &'a mut PendingWithdrawal,
     ) -> Boxed<'a, Answer> {
         Box::pin(async move {
-            if let Some(Err(why)) = self.countersigning_file().map(|file| file.destroy_locks(&entry.withdrawal)) {
-                tracing::warn!(%why, "the lock key could not be destroyed");
-            }
             let signs = !self.connection().may_need_user_interaction();
             for _ in 0..MAX_REPLACEMENTS {
                 let answer = self.post_withdrawal(&entry.withdrawal, signs).await?;

@@ -144,6 +144,10 @@ impl Link {
         if published.iter().all(is_configured) { Vec::new() } else { published }
     }
 
+    pub(crate) fn has_locked_data(&self) -> bool {
+        self.source().attachment.has_locked_data()
+    }
+
     fn source(&self) -> &PinnedSource {
         self.live.source()
     }

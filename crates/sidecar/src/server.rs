@@ -6,6 +6,7 @@ mod data_routes;
 mod encryption_routes;
 mod managed_identity;
 mod output_routes;
+mod restarts;
 mod routes;
 mod run_routes;
 
@@ -90,6 +91,7 @@ pub async fn serve(
         stopped.notify_one();
     };
     let app = routes::router(room.clone(), places, Arc::new(RequestGuard::default()));
+    let app = app.layer(from_fn_with_state((room.clone(), restarts::process_id()?), restarts::check));
     let app = app.layer(from_fn_with_state(callers, admit)).into_make_service_with_connect_info::<Client>();
     let grace = async {
         stopping.notified().await;

@@ -17,6 +17,8 @@ const NOTICE_AFTER_MS = 1_000;
 /** Time after which a server is asked whether it is ready before it gets a request that cannot be repeated. */
 const IDLE_MS = 2_000;
 const TRANSACTION = "x-ms-ccf-transaction-id";
+/** Names the sidecar that has received locked data. It is sent back, so that a restarted sidecar refuses this program. */
+const SIDECAR_PROCESS = "x-cgs-sidecar-process";
 /** Codes after which a later request may succeed. */
 const TRANSIENT: ReadonlySet<string> = new Set(["EventsNotLoaded", "ServiceNotReady", "ServiceUnreachable"]);
 /** Codes of requests that were not carried out, or that a repeat does not carry out again. */
@@ -71,6 +73,8 @@ export interface Settings {
   readonly limit?: number;
   /** Path at which the server says whether it is ready. */
   readonly ready?: string;
+  /** Headers to send back, which all views of a server share. */
+  readonly echoed?: Record<string, string>;
 }
 
 /** An attempt that has failed for now. */
@@ -121,7 +125,7 @@ export function list(value: unknown, name: string): readonly unknown[] {
 /** An HTTP server. */
 export class Endpoint {
   readonly url: string;
-  readonly #settings: Settings;
+  readonly #settings: Settings & Required<Pick<Settings, "echoed">>;
   #answered = -IDLE_MS;
   #knowsIds = false;
 
@@ -131,7 +135,7 @@ export class Endpoint {
       throw new TypeError(`${url} is not a valid server URL. Use a URL such as http://127.0.0.1:8300`);
     }
     this.url = parts.origin;
-    this.#settings = { ...settings, headers: sendable(settings.headers) };
+    this.#settings = { echoed: {}, ...settings, headers: sendable(settings.headers) };
   }
 
   /** Longest time in seconds to wait for a server that does not answer yet. */
@@ -225,14 +229,14 @@ export class Endpoint {
     started: number,
     take: (response: Response) => Promise<T>,
   ): Promise<{ readonly taken: T } | Failure> {
-    const { signal, headers, limit } = this.#settings;
+    const { signal, headers, limit, echoed } = this.#settings;
     signal?.throwIfAborted();
     const content = JSON.stringify(request.body) as string | undefined;
     const kind: Settings["headers"] = content === undefined ? {} : { "content-type": "application/json" };
     const url = new URL(this.url + request.path);
     const message = {
       method: request.method,
-      headers: { ...headers, ...request.headers, ...kind },
+      headers: { ...headers, ...echoed, ...request.headers, ...kind },
       body: Buffer.from(content ?? ""),
     };
     const late = new AbortController();
@@ -243,6 +247,10 @@ export class Endpoint {
     try {
       connection = await connect(url, stop);
       const response = await exchange(connection, url, message, limit === undefined ? undefined : limit * 1000);
+      const sidecar = response.headers.get(SIDECAR_PROCESS);
+      if (sidecar !== null) {
+        echoed[SIDECAR_PROCESS] ??= sidecar;
+      }
       const isSuccess = response.status === 200 || response.status === 206;
       return isSuccess ? { taken: await take(response) } : await this.#refusal(response);
     } catch (error) {

@@ -104,14 +104,12 @@ impl ContractArgs {
 
 pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
     match verb {
-        ConsentCommand::Countersigner(verb) => {
-            context.online(async |session| Box::pin(countersigner::run(verb, session, context)).await).await
-        }
+        ConsentCommand::Countersigner(verb) => Box::pin(countersigner::run(verb, context)).await,
         ConsentCommand::Countersign => {
             if !std::io::stdin().is_terminal() {
                 crate::passphrase::answer_from_input();
             }
-            Box::pin(hosting::countersigner::run(&context.active_profile()?)).await
+            Box::pin(hosting::countersigner::run(&context.active_profile()?, crate::passphrase::typed_passphrase)).await
         }
         ConsentCommand::Withdraw(one) => {
             let work = async |session: &Session| set(one, Switch::Disabled, session, context).await;

@@ -18,6 +18,7 @@ impl Context {
         work: impl AsyncFnOnce(&Session) -> Result,
     ) -> Result {
         let (profiles, profile) = (self.profiles()?, self.profile()?);
+        let _held = hosting::countersigner::hold_withdrawals(&self.active_profile()?);
         let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
         for withdrawal in withdrawals {
             // The command itself reports a missing profile.
@@ -47,9 +48,6 @@ impl Context {
         let source = ProfileSource::new(profiles, &profile, self.pin);
         let outcome = self.run(source, profile.clone(), false, work).await;
         let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
-        for withdrawal in withdrawals.iter().filter(|withdrawal| pending.contains(withdrawal)) {
-            countersigning::destroy_locks(withdrawal, self);
-        }
         countersigning::keep_running(self);
         let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);
         if let Some(why) = outcome.as_ref().err().and_then(TaskError::client_error)

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use client::{
-    AccessWithdrawal, PinPolicy,
+    PinPolicy,
     countersigning::{ChainStatus, Verdict},
 };
 use tasks::{error::Result, members::directory::MemberDirectory};
@@ -97,14 +97,6 @@ pub(crate) async fn outlast_server(chosen: impl Fn() -> Option<String>, context:
             return std::future::pending().await;
         }
         tokio::time::sleep(LOCK_INTERVAL).await;
-    }
-}
-
-/// Destroys the lock key of a secret whose deletion the service has not confirmed. A failure is only a warning.
-pub(crate) fn destroy_locks(withdrawal: &AccessWithdrawal, context: &Context) {
-    let destroy = || -> Result { Ok(context.profiles()?.destroy_locks(&context.profile()?, withdrawal)?) };
-    if let Err(why) = destroy() {
-        context.note(format!("warning: could not destroy the lock key for the {withdrawal}: {why}"));
     }
 }
 

@@ -58,7 +58,7 @@ pub use journal::destroy_salts;
 use lineage::Lineage;
 pub use lineage::refuse_replaced;
 pub use parts::PartCounts;
-pub use removal::{Deleted, Removal, delete_withdrawn};
+pub use removal::{Deleted, Removal, delete_withdrawn, destroy_keys};
 pub use source::{Source, check_content, data_name};
 use upload::Upload;
 pub use version::{ImportRecord, ProvidedData, RecordedData, TableFile};

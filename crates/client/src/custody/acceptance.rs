@@ -39,7 +39,10 @@ impl Acceptance {
     pub(super) fn covers(&self, finding: &RiskFinding, earlier: &BTreeSet<String>) -> bool {
         let is_known = |cause| self.causes.contains(cause) || earlier.contains(cause);
         let is_named = self.risks.iter().any(|risk| finding.concern.is_covered_by(*risk));
-        finding.risk.is_some() && (is_named || finding.causes.iter().all(is_known))
+        // See `extend_accepted_risks`.
+        let was_named = finding.concern == Concern::UnlockedKey
+            && finding.concern.cause().is_some_and(|cause| earlier.contains(&cause));
+        finding.risk.is_some() && (is_named || was_named || finding.causes.iter().all(is_known))
     }
 
     /// Marks the findings that this acceptance or the `earlier` accepted causes cover.
@@ -145,7 +148,8 @@ impl Service {
         let mut findings = findings.to_vec();
         if acceptance.may_concern_contracts() && survey.is_open {
             for contract in self.contracts(Some(ContractState::Accepted)).await? {
-                findings.extend(self.check_contract(survey, &contract).await?.findings);
+                let checked = self.check_contract(survey, &contract).await?;
+                findings.extend(checked.findings.into_iter().chain(checked.lock_finding));
             }
         }
         let mut accepted = self.accepted_risks(survey)?;
@@ -157,8 +161,8 @@ impl Service {
             accepted.risks.extend(risk.map(|risk| risk.name().to_owned()));
             accepted.causes.extend(finding.causes);
         }
-        // Only a deposit has this finding.
-        if acceptance.covers(&RiskFinding::new(Concern::UnlockedKey, ""), &BTreeSet::new()) {
+        // A user's agent cannot be asked at each deposit, so naming this risk also covers later contracts.
+        if acceptance.opts_out_of_locks() {
             accepted.risks.insert(Risk::UnlockedKey.name().to_owned());
             accepted.causes.extend(Concern::UnlockedKey.cause());
         }
@@ -183,6 +187,16 @@ mod tests {
 
     use super::*;
     use crate::custody::{Concern, Refusal};
+
+    #[test]
+    fn d243_accepted_reason_for_an_unlocked_key_covers_no_other_reason_or_contract() {
+        let finding = |contract, why| crate::custody::Locking::Waived(why).finding(contract, true).unwrap();
+        let accepted = BTreeSet::from_iter(finding("x", "no party").causes);
+        let covers = |finding, earlier| Acceptance::default().covers(&finding, earlier);
+        assert!(covers(finding("x", "no party"), &accepted));
+        assert!(!covers(finding("y", "no party"), &accepted) && !covers(finding("x", "draft"), &accepted));
+        assert!(covers(finding("y", "draft"), &BTreeSet::from_iter(Concern::UnlockedKey.cause())));
+    }
 
     #[test]
     fn virtual_platform_includes_only_the_risks_that_follow_from_it() {

@@ -31,7 +31,8 @@ impl Locking {
                     "your key is not locked, because {why}. A majority of the members, or a hidden copy of the \
                      service, can then obtain it"
                 );
-                Some(RiskFinding::new(Concern::UnlockedKey, text))
+                // The host chooses the reason by its choice of a copy, so an acceptance covers no other.
+                Some(RiskFinding::caused_by(Concern::UnlockedKey, text, [format!("unlocked-key:{contract}:{why}")]))
             }
         }
     }

@@ -38,19 +38,16 @@ impl Attachment {
             if known.length == 0 {
                 return Err(ClientError::NotYet { what: "the custody chain".into() });
             }
-            self.attach(service, known.length)?;
+            let mut state = self.0.lock();
+            let (_, first) = state.first.get_or_insert((service.spki_der().to_vec(), known.length));
+            *first = known.length.min(*first);
         }
-        Ok(())
+        // A delayed response can belong to other rules than one that has overtaken it.
+        self.check(service)
     }
 
-    /// Fails for a delayed response that belongs to other rules than an earlier one.
-    fn attach(&self, service: &Certificate, length: u64) -> connection::Result<()> {
-        {
-            let mut state = self.0.lock();
-            let (_, first) = state.first.get_or_insert((service.spki_der().to_vec(), length));
-            *first = length.min(*first);
-        }
-        self.check(service)
+    pub(super) fn has_locked_data(&self) -> bool {
+        self.0.lock().first.is_some()
     }
 
     /// Records the numbers of custody entries with a constitution. Call this before a request names a head with them.
@@ -92,12 +89,19 @@ mod tests {
         let attachment = Attachment::default();
         attachment.note_constitutions(&[1, 4]);
         assert!(attachment.check(&recovered).is_ok());
-        attachment.attach(&service, 5).unwrap();
-        assert!(attachment.attach(&recovered, 5).is_err());
+        let receive = |from, length, locked: bool| {
+            let body = format!(r#"{{"locked": {locked}}}"#).into();
+            let answer = Answer { status: 200, tx_id: None, retry_after: None, custody: CustodyHead::default(), body };
+            attachment.note_answer(from, CustodyHead { length, ..CustodyHead::default() }, &answer)
+        };
+        receive(&recovered, 5, false).unwrap();
+        assert!(!attachment.has_locked_data());
+        receive(&service, 5, true).unwrap();
+        assert!(receive(&recovered, 5, true).is_err() && receive(&recovered, 5, false).is_err());
         assert!(attachment.check(&service).is_ok() && attachment.check(&recovered).is_err());
         attachment.note_constitutions(&[5]);
         // A secret that the new rules release does not free the clean room.
-        assert!(attachment.attach(&service, 6).is_err());
+        assert!(receive(&service, 6, true).is_err());
         assert_eq!(attachment.check(&service).unwrap_err().code(), Some(RULES_CHANGED));
     }
 }

@@ -44,6 +44,8 @@ SIGNAL_CHECK = 0.5
 IDLE = 2.0
 """Time after which a server is asked whether it is ready before it gets a request that cannot be repeated."""
 TRANSACTION = "x-ms-ccf-transaction-id"
+SIDECAR_PROCESS = "x-cgs-sidecar-process"
+"""Names the sidecar that has received locked data. It is sent back, so that a restarted sidecar refuses this program."""
 HEADER_VALUE = re.compile(r"[\t -~\x80-\xff]*")
 # A later request may succeed.
 TRANSIENT = frozenset({"EventsNotLoaded", "ServiceNotReady", "ServiceUnreachable"})
@@ -157,7 +159,7 @@ class Endpoint:
                 raise ValueError(f"{name}: the value contains characters that are not allowed in an HTTP header")
         self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self._is_secure = parts.scheme == "https"
-        self._headers = headers
+        self._headers = dict(headers)
         self._unreachable = unreachable
         self._wait = wait
         self._ready = ready
@@ -295,6 +297,8 @@ class Endpoint:
         except (OSError, http.client.HTTPException) as why:
             connection.close()
             raise self._lost(why) from None
+        if process := response.getheader(SIDECAR_PROCESS):
+            self._headers.setdefault(SIDECAR_PROCESS, process)
         if response.status in {200, 206}:
             return response
         with response:

@@ -1,6 +1,6 @@
 //! The commands with which a countersigner moves, leaves or continues after a restore.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::countersigning::SuccessorOffer;
 use itertools::Itertools as _;
@@ -61,49 +61,70 @@ pub(crate) enum CountersignerCommand {
     },
 }
 
-pub(super) async fn run(verb: &CountersignerCommand, session: &Session, context: &Context) -> Result {
+pub(super) async fn run(verb: &CountersignerCommand, context: &Context) -> Result {
     match verb {
-        CountersignerCommand::Successor { contract, spare_key: None } => {
-            let offer = session.prepare_successor(contract.as_deref()).await?;
-            let code = offer.code(session.require_me()?);
-            context.show(&json!({ "publicKey": offer.to_string(), "code": code }), || offer.to_string())?;
-            context.note(format!("next: pass these keys to `cgs consent move` in the old profile, with --code {code}"));
-            Ok(())
-        }
-        CountersignerCommand::Successor { contract, spare_key: Some(file) } => {
-            let spare = read_spare(file).await?;
-            let offer = session.prepare_successor(contract.as_deref()).await?;
-            let contracts: Vec<&String> = offer.contracts().collect();
-            let listed = contracts.iter().join(", ");
-            confirm(&listed, "will lose your data, and the results that used it are closed for good", context)?;
-            session.replace_lost_profile(&offer, &spare).await?;
-            context.show(&json!({ "replaced": contracts }), || format!("took over: {}", one_line(&listed)))?;
-            context.remark("next: run `cgs consent give CONTRACT` for each contract, and provide your data again");
-            Ok(())
+        CountersignerCommand::Successor { contract, spare_key } => {
+            context
+                .online(async |session| succeed(contract.as_deref(), spare_key.as_deref(), session, context).await)
+                .await
         }
         CountersignerCommand::Move { contract, key, code } => {
-            let offer = tasks::files::text(key)?.parse::<SuccessorOffer>();
-            let offer = offer.map_err(|why| usage!("{} is not from `cgs consent successor`: {why}", key.display()))?;
-            let listed = contract.clone().unwrap_or_else(|| offer.contracts().join(", "));
-            confirm(&listed, "can then never be countersigned by this profile again", context)?;
-            let moved = session.move_countersigning(contract.as_deref(), &offer, code).await?.join(", ");
-            context.show(&json!({ "moved": contract.as_ref().unwrap_or(&moved) }), || {
-                format!("moved {}. Remove this profile once the new one has signed", one_line(&moved))
-            })
+            context.online(async |session| hand_over(contract.as_deref(), key, code, session, context).await).await
         }
-        CountersignerCommand::Leave { contract, spare_key } => {
-            let spare = match spare_key {
-                Some(file) => Some(read_spare(file).await?),
-                None => None,
-            };
-            let warning =
-                "can then never use your data again, or issue tokens, charges and results to custom workloads";
-            confirm(contract, warning, context)?;
-            crate::support::countersigning::destroy_salts(contract, None, context);
-            session.leave_countersigning(contract, spare.as_ref()).await?;
-            context.show(&json!({ "left": contract }), || "left: the service has deleted your keys".into())
-        }
+        CountersignerCommand::Leave { contract, spare_key } => leave(contract, spare_key.as_deref(), context).await,
     }
+}
+
+async fn succeed(contract: Option<&str>, spare_key: Option<&Path>, session: &Session, context: &Context) -> Result {
+    let Some(file) = spare_key else {
+        let offer = session.prepare_successor(contract).await?;
+        let code = offer.code(session.require_me()?);
+        context.show(&json!({ "publicKey": offer.to_string(), "code": code }), || offer.to_string())?;
+        context.note(format!("next: pass these keys to `cgs consent move` in the old profile, with --code {code}"));
+        return Ok(());
+    };
+    let spare = read_spare(file).await?;
+    let offer = session.prepare_successor(contract).await?;
+    let contracts: Vec<&String> = offer.contracts().collect();
+    let listed = contracts.iter().join(", ");
+    confirm(&listed, "will lose your data, and the results that used it are closed for good", context)?;
+    session.replace_lost_profile(&offer, &spare).await?;
+    context.show(&json!({ "replaced": contracts }), || format!("took over: {}", one_line(&listed)))?;
+    context.remark("next: run `cgs consent give CONTRACT` for each contract, and provide your data again");
+    Ok(())
+}
+
+async fn hand_over(contract: Option<&str>, key: &Path, code: &str, session: &Session, context: &Context) -> Result {
+    let offer = tasks::files::text(key)?.parse::<SuccessorOffer>();
+    let offer = offer.map_err(|why| usage!("{} is not from `cgs consent successor`: {why}", key.display()))?;
+    let listed = contract.map_or_else(|| offer.contracts().join(", "), str::to_owned);
+    confirm(&listed, "can then never be countersigned by this profile again", context)?;
+    let moved = session.move_countersigning(contract, &offer, code).await?.join(", ");
+    context.show(&json!({ "moved": contract.unwrap_or(&moved) }), || {
+        format!("moved {}. Remove this profile once the new one has signed", one_line(&moved))
+    })
+}
+
+async fn leave(contract: &str, spare_key: Option<&Path>, context: &Context) -> Result {
+    let spare = match spare_key {
+        Some(file) => Some(read_spare(file).await?),
+        None => None,
+    };
+    let profile = context.active_profile()?;
+    profile.profiles.load(&profile.name)?;
+    let warning = "can then never use your data again, or issue tokens, charges and results to custom workloads";
+    confirm(contract, warning, context)?;
+    crate::support::countersigning::destroy_salts(contract, None, context);
+    let has_destroyed = profile.profiles.leave_locked(&profile.name, contract)?;
+    let leaving = context.online(async |session| {
+        session.leave_countersigning(contract, spare.as_ref()).await?;
+        context.show(&json!({ "left": contract }), || "left: the service has deleted your keys".into())
+    });
+    leaving.await.inspect_err(|_| {
+        if has_destroyed {
+            context.note("note: your lock keys are destroyed. The others wait for you until you repeat this command");
+        }
+    })
 }
 
 pub(super) fn confirm(contract: &str, warning: &str, context: &Context) -> Result {

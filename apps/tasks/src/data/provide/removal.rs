@@ -1,12 +1,12 @@
 //! Withdraws a data set or a table from a contract.
 
-use client::{AccessWithdrawal, ClientError, Service};
+use client::{AccessWithdrawal, ClientError, Profiles, Service};
 use futures_util::future::BoxFuture;
 use owner_services::EarlierVersions;
 use protocol::results::Dependent;
 
 use super::{
-    journal::{Journal, destroy_salts_in},
+    journal::{Journal, destroy_salts, destroy_salts_in},
     lineage::Lineage,
     provided,
 };
@@ -74,7 +74,7 @@ impl<'a> Removal<'a> {
             let table = table_withdrawals(contract, name, owner.service).await?;
             let is_table = table.is_some();
             let (key, mut withdrawals) = table.unwrap_or_else(|| (name.to_owned(), Vec::new()));
-            if !lineage.holders(name, owner)?.is_empty() {
+            if !lineage.holders(name, owner)?.is_empty() || is_locked_here(contract, name, owner).await? {
                 withdrawals.push(AccessWithdrawal::secret(contract, name));
                 withdrawals.dedup();
             }
@@ -117,6 +117,25 @@ impl<'a> Removal<'a> {
             guarantee::report_withdrawals(&self.contract, &self.withdrawals, owner.service, owner.reporter).await;
             Ok(deleted)
         })
+    }
+}
+
+/// Destroys a profile's salt and lock keys for the data `name`. Call this before [`Removal::plan`], whose requests the host
+/// can stall.
+pub fn destroy_keys(profiles: &Profiles, profile: &str, contract: &str, name: &str) -> Result {
+    let salts = destroy_salts(profiles, profile, contract, Some(name));
+    if profiles.countersigned_contracts(profile)?.iter().any(|id| id == contract) {
+        profiles.keep_withdrawal(profile, None, &AccessWithdrawal::secret(contract, name))?;
+    }
+    salts
+}
+
+/// Returns whether the owner has a secret `name` under a contract that this profile countersigns. A successor has no record
+/// of the data that it has inherited, and an unasked removal has already destroyed the lock key.
+async fn is_locked_here(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
+    match owner.secret_id(name) {
+        Some(id) if owner.service.countersigns(contract)? => Ok(owner.service.secrets(contract).await?.contains(&id)),
+        _ => Ok(false),
     }
 }
 

@@ -213,6 +213,33 @@ fn unattested_program_stops_every_interface() {
 
 #[test]
 #[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse"]
+fn d243_removal_in_a_browser_destroys_the_lock_key_while_the_host_stalls() {
+    let consortium = Consortium::found_in_guest();
+    let Consortium { founder, node, .. } = &consortium;
+    consortium.decide_study_alone();
+    let locks = || fs::read_to_string(founder.profiles.join("me/countersigning-locks.json")).unwrap();
+    for interface in [Interface::WebUi, Interface::Portal] {
+        succeed(founder, &["secret put study rows --value v"]);
+        assert!(locks().contains("rows"));
+        let server = Server::start(interface, founder, "me");
+        let client = server.client("sam");
+        let page = client.get("/ui/contracts/study/data");
+        let remove =
+            || client.post("/ui/contracts/study/data/rows/remove-data", &[("form_token", page.field("form_token"))]);
+        std::thread::scope(|scope| {
+            let mut removal = None;
+            node.stall(|| {
+                removal = Some(scope.spawn(remove));
+                server.wait_until(|| !locks().contains("rows"));
+            });
+            let response = removal.unwrap().join().unwrap();
+            assert_eq!(response.status, 303, "{response:#?}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs CGS_SIMULATED_GUEST_BIN, user namespaces, /dev/fuse"]
 fn transferable_key_stops_every_interface() {
     let start = |node: &mut Node| {
         // Only a strict service binds its key.

@@ -387,6 +387,14 @@ impl Node {
         or_panic(self.process.kill());
     }
 
+    /// Lets no request be answered while `work` runs.
+    pub fn stall(&self, work: impl FnOnce()) {
+        or_panic(self.process.run_while_suspended(|| {
+            work();
+            Ok(())
+        }));
+    }
+
     /// Waits until the log contains `text`.
     pub fn wait_for_log(&self, text: &str) {
         or_panic(self.process.wait_for_log(text));

@@ -108,14 +108,15 @@ impl StateFile {
         })
     }
 
-    /// Keeps a withdrawal, if the profile countersigns anything.
+    /// Keeps a withdrawal, if the profile countersigns anything, and destroys the lock keys of a secret that it deletes.
     pub(crate) fn withdraw(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.update_if_present(|state| {
+        let kept = self.update_if_present(|state| {
             state.change_kept(withdrawal, |kept| {
                 kept.decisions += 1;
                 kept.process = std::process::id();
             });
-        })
+        });
+        kept.and(self.destroy_locks(withdrawal))
     }
 
     /// Takes back this process's decision to withdraw, which has turned out to be invalid.

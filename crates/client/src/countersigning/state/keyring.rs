@@ -53,9 +53,9 @@ pub(crate) struct Keyring {
     /// The latest chain that has been found to need no further approval.
     pub(crate) checked: CustodyHead,
     result_key: Option<Sealed>,
-    /// Whether the next lock replaces the key for results. Only that change adds the custody entry which keeps clean rooms
-    /// from copies in which a lost profile still countersigns.
-    is_interim: bool,
+    /// The key for results of a lost profile's successor, until a lock is stored. That lock has a new key, because only this
+    /// change adds the custody entry which keeps clean rooms from copies in which the lost profile still countersigns.
+    interim_key: Option<Sealed>,
     /// Oldest first.
     locks: Vec<Lock>,
     /// A successor's one-time key. Its inheritance stays in the ledger, so this is deleted once that has been opened.
@@ -82,7 +82,8 @@ impl Keyring {
     /// Returns a copy whose keys are encrypted to `to`.
     pub(super) fn resealed(&self, from: &SigningKey, to: &PublicKey) -> Result<Self> {
         let mut copy = Self { transfer_key: None, ..self.clone() };
-        for sealed in copy.result_key.iter_mut().chain(copy.locks.iter_mut().map(|lock| &mut lock.key)) {
+        let locks = copy.locks.iter_mut().map(|lock| &mut lock.key);
+        for sealed in locks.chain(&mut copy.result_key).chain(&mut copy.interim_key) {
             *sealed = Sealed::new(to, &sealed.open(from)?)?;
         }
         Ok(copy)
@@ -93,8 +94,7 @@ impl Keyring {
         let transfer_key = self.transfer_key.clone();
         *self = Self {
             approved: Some(CustodyHead::default()),
-            result_key: transfer_key.clone(),
-            is_interim: true,
+            interim_key: transfer_key.clone(),
             transfer_key,
             ..Self::default()
         };
@@ -113,8 +113,7 @@ impl Keyring {
         self.locks.retain(|lock| lock.id != value.id);
         let sealed = Sealed::new(key.public(), lock_key.as_bytes())?;
         self.locks.push(Lock { name: name.to_owned(), id: value.id.clone(), key: sealed, is_stored: false });
-        let kept = self.result_key.take().filter(|_| !std::mem::take(&mut self.is_interim));
-        let result_key = kept.map_or_else(|| Sealed::generate_key(key.public()), Ok)?;
+        let result_key = self.result_key.take().map_or_else(|| Sealed::generate_key(key.public()), Ok)?;
         let result_key = self.result_key.insert(result_key).open_key(key)?.public().to_pem();
         Ok(DepositLock { value, result_key })
     }
@@ -127,6 +126,7 @@ impl Keyring {
             if current.contains(&lock.id) {
                 kept.retain(|earlier| earlier.name != lock.name || earlier.is_stored);
                 kept.push(Lock { is_stored: true, ..lock });
+                self.interim_key = None;
             } else if !lock.is_stored {
                 kept.push(lock);
             }
@@ -144,16 +144,15 @@ impl Keyring {
             let lock = self.locks.iter().find(|lock| lock.id == ticket.lock);
             unlock.tickets.push((ticket.ticket.clone(), lock.map(|lock| lock.open(key)).transpose()?));
         }
-        let result_key = self.result_key.as_ref().filter(|_| !listed.results.is_empty());
-        let Some(result_key) = result_key.map(|sealed| sealed.open_key(key)).transpose()? else {
-            return Ok(unlock);
-        };
+        let result_keys = self.result_key.iter().chain(&self.interim_key).filter(|_| !listed.results.is_empty());
+        let result_keys = result_keys.map(|sealed| sealed.open_key(key)).collect::<Result<Vec<_>>>()?;
         for LockedResult { result, link, sealed } in &listed.results {
             // The links before the profile's checkpoint are no longer listed.
             let is_earlier = chain.links.first().is_some_and(|first| link.count < first.position.count);
             let context = result_context(&chain.contract_id, link);
-            let value = hpke::open(&result_key, &context, &hex::decode(sealed).unwrap_or_default());
-            if let Ok(value) = value.and_then(|value| LockKey::from_slice(&value))
+            let sealed = hex::decode(sealed).unwrap_or_default();
+            let value = result_keys.iter().find_map(|result_key| hpke::open(result_key, &context, &sealed).ok());
+            if let Some(value) = value.and_then(|value| LockKey::from_slice(&value).ok())
                 && (is_earlier || super::contains(chain, link))
             {
                 unlock.results.push((result.clone(), value));
@@ -216,7 +215,7 @@ impl StateFile {
     }
 
     /// Destroys the lock keys of a secret that `withdrawal` deletes.
-    pub(crate) fn destroy_locks(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
+    pub(super) fn destroy_locks(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
         let Some((contract, name)) = withdrawal.deleted_secret() else {
             return Ok(());
         };

@@ -5,7 +5,13 @@
 
 mod histories;
 
-use std::{fs, path::PathBuf, pin::pin, process::Command, time::Duration};
+use std::{
+    fs,
+    path::PathBuf,
+    pin::pin,
+    process::{Command, Stdio},
+    time::Duration,
+};
 
 use attestation::snp::ChipKey;
 use client::{
@@ -129,11 +135,16 @@ impl<'a> World<'a> {
         Ok(service.countersign(None).await?.verdicts.first().map(|(_, verdict)| *verdict))
     }
 
-    /// Runs a command in the owner's profile, which starts no countersigner unless `switch` is on.
-    fn run_with(&self, switch: &str, name: &str, line: &str) -> Result<ProgramOutput> {
+    /// Returns a command in a profile, which starts no countersigner unless `switch` is on.
+    fn command(&self, switch: &str, name: &str, line: &str) -> Command {
         let mut command = Command::new(suites::cgs_binary());
         command.arg("--profile-dir").arg(self.strict.profiles(name)).args(line.split(' '));
-        suites::run(command.env("CGS_COUNTERSIGNER", switch).current_dir(&self.strict.host.directory))
+        command.env("CGS_COUNTERSIGNER", switch).current_dir(&self.strict.host.directory);
+        command
+    }
+
+    fn run_with(&self, switch: &str, name: &str, line: &str) -> Result<ProgramOutput> {
+        suites::run(&mut self.command(switch, name, line))
     }
 
     fn succeed(&self, line: &str) -> Result<String> {
@@ -269,12 +280,15 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         let start =
             |name| Sidecar::spawn_in(&host.launcher(CLEAN_ROOM), world.node(0), name, &["--contract", CONTRACT], &[]);
         let (room, key) = (start("room")?.ready()?, format!("/{}", world.secret(1, "rows")));
-        assert_eq!(room.post(&key)?.json(200)?["value"], "hunter2");
+        let release = room.post(&key)?;
+        assert_eq!(release.json(200)?["value"], "hunter2");
+        let process = release.headers.lines().find(|line| line.starts_with("x-cgs-sidecar-process")).ok_or("no ID")?;
+        assert_eq!(room.curl(&["/show", "--header", process])?.status, 200);
 
         // Any command starts the countersigner again.
         let pid_file =
             world.strict.profiles(&world.profile).join(format!(".countersigners/{}/countersigner.pid", world.profile));
-        suites::run(Command::new("sh").args(["-c", "kill -9 $(cat \"$0\")"]).arg(pid_file))?.expect_success("kill")?;
+        suites::run(Command::new("sh").args(["-c", "kill -9 $(cat \"$0\")"]).arg(&pid_file))?.expect_success("kill")?;
         assert_eq!(error_code(&room, &key)?, "AwaitingOwner");
         let status = world.strict.cgs("founder", &["status", CONTRACT])?;
         assert!(status.stderr.contains("machine to countersign"), "{status:?}");
@@ -284,7 +298,12 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         // It also sends a deletion that the service has missed, without which it would sign nothing more.
         owner(&format!("secret put {CONTRACT} more --value v {ACCEPT}"))?.expect_success("cgs secret put")?;
         let profiles = Profiles::in_directory(world.strict.profiles(&world.profile));
+        let held = fs::File::create(pid_file.with_file_name("resending.lock"))?;
+        held.lock_shared()?;
         profiles.keep_withdrawal(&world.profile, None, &client::AccessWithdrawal::secret(CONTRACT, "more"))?;
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        assert!(!profiles.pending_withdrawals(&world.profile)?.is_empty(), "a command could still be checking it");
+        drop(held);
         assert!((0..10).any(|_| room.post(&key).is_ok_and(|answer| answer.status == 200)));
         assert_eq!(error_code(&room, &format!("/{}", world.secret(1, "more")))?, "SecretNotFound");
 
@@ -292,6 +311,7 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         assert_eq!(error_code(&room, &key)?, "RulesChanged");
         let restarted = start("restarted")?.ready()?;
         assert_eq!(error_code(&restarted, &key)?, "AwaitingOwner");
+        assert_eq!(restarted.curl(&["/show", "--header", process])?.json(409)?["error"]["code"], "SidecarRestarted");
         assert!(owner(&format!("status {CONTRACT}"))?.stdout.contains("the guarantee"));
         let give = format!("consent give {CONTRACT}");
         let refused = owner(&give)?;
@@ -316,14 +336,56 @@ fn d244_typed_passphrase_reaches_the_countersigner_but_not_its_environment() -> 
              echo staple | script -qec '\"$CGS\" secret put {CONTRACT} rows --value hunter2 {ACCEPT}' /dev/null"
         );
         let mut typing = Command::new("sh");
-        typing.args(["-c", &script]).current_dir(&host.directory).env("CGS", suites::cgs_binary());
+        let program = world.file("cgs");
+        fs::copy(suites::cgs_binary(), &program)?;
+        typing.args(["-c", &script]).current_dir(&host.directory).env("CGS", &program);
         typing.env("KEY", &world.strict.service.consortium.members[1].key_file).env("CGS_PROFILE_DIR", &profiles);
         suites::run(typing.env("CGS_COUNTERSIGNER", "on"))?.expect_success("cgs secret put")?;
 
-        let answer = world.node(0).api(None)?.post_json(&path(&world.secret(1, "rows")), &world.room.request()).await?;
-        assert_eq!(world.room.unwrap(&answer)?, "hunter2");
+        let (api, key) = (world.node(0).api(None)?, path(&world.secret(1, "rows")));
+        assert_eq!(world.room.unwrap(&api.post_json(&key, &world.room.request()).await?)?, "hunter2");
         let id = fs::read_to_string(profiles.join(format!(".countersigners/{}/countersigner.pid", world.profile)))?;
-        assert!(!fs::read_to_string(format!("/proc/{}/environ", id.trim()))?.contains("staple"));
+        let process = PathBuf::from(format!("/proc/{}", id.trim()));
+        assert!(!fs::read_to_string(process.join("environ"))?.contains("staple"));
+
+        // The passphrase also survives an upgrade.
+        fs::copy(&program, world.file("upgrade"))?;
+        fs::rename(world.file("upgrade"), &program)?;
+        while fs::read_link(process.join("exe"))? != program {
+            tokio::time::sleep(PATIENCE).await;
+        }
+        assert_eq!(world.room.unwrap(&api.post_json(&key, &world.room.request()).await?)?, "hunter2");
+        Ok(fs::remove_file(program)?)
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<()> {
+    isolated(async |host| {
+        let world = World::start(&host).await?;
+        world.provide("the rows")?;
+        for name in ["more", "plain"] {
+            world.succeed(&format!("secret put {CONTRACT} {name} --value v {ACCEPT}"))?;
+        }
+        // Its lock key is gone before the command learns that the secret is no data set.
+        world.succeed(&format!("data remove {CONTRACT} plain --yes"))?;
+        assert!(!world.succeed(&format!("secret list {CONTRACT}"))?.contains("plain"));
+
+        let profiles = world.point(&world.profile, 0)?;
+        for (line, left) in [
+            (format!("data remove {CONTRACT} rows --yes"), vec![json!("more")]),
+            (format!("consent leave {CONTRACT}"), Vec::new()),
+        ] {
+            let stalling = std::net::TcpListener::bind("127.0.0.1:0")?;
+            let url = format!("https://{}", stalling.local_addr()?);
+            profiles.replace(&world.profile, &client::Profile { url, ..profiles.load(&world.profile)? })?;
+            let mut command = world.command("off", &world.profile, &line).stdin(Stdio::null()).spawn()?;
+            let _connection = stalling.accept()?;
+            command.kill()?;
+            command.wait()?;
+            assert_eq!(world.keyring(&world.profile)?.0, left, "{line}");
+        }
         Ok(())
     })
 }

@@ -47,7 +47,9 @@ fn d243_old_lock_lasts_until_its_replacement_is_countersigned() {
 fn d243_removal_destroys_only_that_secrets_keys() {
     let profile = Profile::new();
     let [rows, more] = ["rows", "more"].map(|name| profile.lock(name, "value").value.id);
-    profile.file.destroy_locks(&AccessWithdrawal::secret("c", "rows")).unwrap();
+    let deletion = AccessWithdrawal::secret("c", "rows");
+    profile.file.withdraw(&deletion).unwrap();
+    profile.file.discard(&deletion).unwrap();
     assert_eq!(has_keys(profile.unlock("n", &[&rows, &more], &[&rows, &more])), [false, true]);
     assert_ne!(profile.lock("rows", "value").value.id, rows);
 }
@@ -66,6 +68,20 @@ fn d243_first_lock_after_a_lost_profile_has_a_new_key_for_results() {
     assert!(profile.file.receive("c", Some(&next)).unwrap());
     let [first, second] = ["rows", "more"].map(|name| profile.lock(name, "value").result_key);
     assert!(first != interim && first == second);
+
+    // Until the service has stored one of these deposits, it seals results to the interim key.
+    let copy = profile.copy("na", 0);
+    let link = copy.links.last().unwrap().position.clone();
+    let sealed = hex::encode(crypto::hpke::seal(&keys.transfer, &result_context("c", &link), &[7; 32]).unwrap());
+    let results = vec![LockedResult { result: "r".into(), link, sealed }];
+    let chain = ChainStatus { locks: Some(LockStatus { results, ..LockStatus::default() }), ..copy };
+    let stored = profile.lock("rows", "value").value.id;
+    let mut keyring = profile.file.keyrings().unwrap().remove("c").unwrap();
+    let key = profile.file.key(&keys.countersigning.id()).unwrap();
+    for (current, opened) in [(vec![], 1), (vec![stored], 0)] {
+        keyring.keep_only(&current);
+        assert_eq!(keyring.unlock(&key, &chain, CustodyHead::default()).unwrap().results.len(), opened);
+    }
 }
 
 #[test]

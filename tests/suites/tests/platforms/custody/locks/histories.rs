@@ -4,7 +4,7 @@
 //! 2. All copies together deliver no more keys than the owner's history has counted.
 //! 3. Nothing is unlocked after a withdrawal, or past a custody entry that the owner has not approved.
 //! 4. Of the results that the copies store at one time, at most one becomes readable, and none before it is countersigned.
-//! 5. After a removal, no profile has a lock key, and no copy releases anything.
+//! 5. After a removal, no profile has a lock key, no copy releases anything, and no clean room serves other rules.
 //! 6. In the owner's history, every request is answered and counted once.
 //! 7. A secret without a lock is still released, and both audits pass.
 
@@ -52,6 +52,11 @@ impl History<'_> {
     fn owner(&self, line: &str) -> Result<String> {
         self.world.point(&self.world.profile, self.followed)?;
         self.world.succeed(line)
+    }
+
+    fn founder(&self, line: &str) -> Result<String> {
+        self.world.point("founder", self.followed)?;
+        self.world.run_with("off", "founder", line)?.expect_success(line)
     }
 
     /// Sends a request for the key, and leaves without its response.
@@ -132,7 +137,12 @@ impl History<'_> {
             self.world.offer_to(&self.profiles, copy).await?;
             assert!(!self.world.decrypt(copy)?.contains("withdrawn is secret"), "{copy} after {:?}", self.events);
         }
+        // The result also stays locked while only another party has withdrawn.
+        self.founder(&format!("consent withdraw {CONTRACT}"))?;
         self.owner(&format!("consent give {CONTRACT}"))?;
+        self.world.offer_to(&self.profiles, self.followed).await?;
+        assert!(!self.world.decrypt(self.followed)?.contains("withdrawn is secret"), "{:?}", self.events);
+        self.founder(&format!("consent give {CONTRACT}"))?;
         self.world.offer_to(&self.profiles, self.followed).await?;
         assert!(self.world.decrypt(self.followed)?.contains("withdrawn is secret"));
         Ok(())
@@ -174,6 +184,14 @@ impl History<'_> {
         self.world.offer_to(&self.profiles, self.followed).await?;
         assert_eq!(self.world.room.unwrap(&api.post_json(&old, &self.world.room.request()).await?)?, UNLOCKED);
 
+        let launcher = self.world.strict.host.launcher(CLEAN_ROOM);
+        let room =
+            Sidecar::spawn_in(&launcher, self.world.node(self.followed), "room", &["--contract", CONTRACT], &[])?;
+        let (room, key) = (room.ready()?, format!("/{}", self.world.secret(1, "rows")));
+        assert_eq!(error_code(&room, &key)?, "AwaitingOwner");
+        self.world.offer_to(&self.profiles, self.followed).await?;
+        assert!(room.post(&key)?.body.contains(DATA_KEY));
+
         // The service never hears of the removal.
         let profiles = self.world.point(&self.world.profile, self.followed)?;
         let offline = client::Profile { url: "https://127.0.0.1:1".into(), ..profiles.load(&self.world.profile)? };
@@ -185,6 +203,12 @@ impl History<'_> {
         for copy in self.copies() {
             assert_eq!(self.world.obtain(copy, &self.profiles).await?, None, "{copy} after {:?}", self.events);
         }
+
+        // The clean room still has the rows.
+        let consortium = &self.world.strict.service.consortium;
+        let api = self.world.node(self.followed).api(Some(consortium.first()))?;
+        consortium.pass(&api, &self.world.custom_rules().await?).await?;
+        assert_eq!(error_code(&room, &format!("/{}", self.world.secret(0, "old")))?, "RulesChanged");
         Ok(())
     }
 }
