@@ -36,8 +36,8 @@ def test_d243_program_keeps_naming_the_sidecar_that_gave_it_locked_data(programs
     with sidecar(attached(b"first"), attached(b"second"), (409, refusal("SidecarRestarted"))) as played:
         said = programs.call(
             played,
-            '[room.with_timeout(9).secret("a"), room.secret("b"), room.secret("c")]',
-            '[await room.withTimeout(9).secret("a"), await room.secret("b"), await room.secret("c")]',
+            '[CleanRoom().secret("a"), room.secret("b"), room.secret("c")]',
+            '[await new CleanRoom().secret("a"), await room.secret("b"), await room.secret("c")]',
         )
     assert said.startswith("SidecarRestarted: ")
     assert played.processes == [None, "first", "first"]

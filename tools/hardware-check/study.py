@@ -191,7 +191,7 @@ class Study:
     def _check_guarantee(self, room: Room) -> None:
         """Records what an owner's own line objects to, unless the report already has a reason."""
         for owner in self._consortium.owners:
-            line = owner.cgs("status", room.contract)["guarantee"]
+            line = owner.cgs("status", room.contract)["guarantee"] or {"holds": False, "text": "it is unknown"}
             if not line["holds"] and not self._report.has_reasons:
                 self._report.add_reason(f"for {owner.name}, {line['text']}")
 

@@ -332,6 +332,10 @@ impl Service {
         entry: &'a mut PendingWithdrawal,
     ) -> Boxed<'a, Answer> {
         Box::pin(async move {
+            // The profile may only now know that the contract replaces one with locks.
+            if let Some(Err(why)) = self.countersigning_file().map(|file| file.destroy_locks(&entry.withdrawal)) {
+                tracing::warn!(%why, "the lock key could not be destroyed");
+            }
             let signs = !self.connection().may_need_user_interaction();
             for _ in 0..MAX_REPLACEMENTS {
                 let answer = self.post_withdrawal(&entry.withdrawal, signs).await?;

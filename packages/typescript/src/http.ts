@@ -19,6 +19,8 @@ const IDLE_MS = 2_000;
 const TRANSACTION = "x-ms-ccf-transaction-id";
 /** Names the sidecar that has received locked data. It is sent back, so that a restarted sidecar refuses this program. */
 const SIDECAR_PROCESS = "x-cgs-sidecar-process";
+/** That header for each port. All clients share it, because one can submit what another has read. */
+const attachments = new Map<string, Record<string, string>>();
 /** Codes after which a later request may succeed. */
 const TRANSIENT: ReadonlySet<string> = new Set(["EventsNotLoaded", "ServiceNotReady", "ServiceUnreachable"]);
 /** Codes of requests that were not carried out, or that a repeat does not carry out again. */
@@ -73,8 +75,6 @@ export interface Settings {
   readonly limit?: number;
   /** Path at which the server says whether it is ready. */
   readonly ready?: string;
-  /** Headers to send back, which all views of a server share. */
-  readonly echoed?: Record<string, string>;
 }
 
 /** An attempt that has failed for now. */
@@ -125,7 +125,7 @@ export function list(value: unknown, name: string): readonly unknown[] {
 /** An HTTP server. */
 export class Endpoint {
   readonly url: string;
-  readonly #settings: Settings & Required<Pick<Settings, "echoed">>;
+  readonly #settings: Settings;
   #answered = -IDLE_MS;
   #knowsIds = false;
 
@@ -135,7 +135,7 @@ export class Endpoint {
       throw new TypeError(`${url} is not a valid server URL. Use a URL such as http://127.0.0.1:8300`);
     }
     this.url = parts.origin;
-    this.#settings = { echoed: {}, ...settings, headers: sendable(settings.headers) };
+    this.#settings = { ...settings, headers: sendable(settings.headers) };
   }
 
   /** Longest time in seconds to wait for a server that does not answer yet. */
@@ -229,14 +229,14 @@ export class Endpoint {
     started: number,
     take: (response: Response) => Promise<T>,
   ): Promise<{ readonly taken: T } | Failure> {
-    const { signal, headers, limit, echoed } = this.#settings;
+    const { signal, headers, limit } = this.#settings;
     signal?.throwIfAborted();
     const content = JSON.stringify(request.body) as string | undefined;
     const kind: Settings["headers"] = content === undefined ? {} : { "content-type": "application/json" };
     const url = new URL(this.url + request.path);
     const message = {
       method: request.method,
-      headers: { ...headers, ...echoed, ...request.headers, ...kind },
+      headers: { ...headers, ...attachments.get(url.port), ...request.headers, ...kind },
       body: Buffer.from(content ?? ""),
     };
     const late = new AbortController();
@@ -248,8 +248,8 @@ export class Endpoint {
       connection = await connect(url, stop);
       const response = await exchange(connection, url, message, limit === undefined ? undefined : limit * 1000);
       const sidecar = response.headers.get(SIDECAR_PROCESS);
-      if (sidecar !== null) {
-        echoed[SIDECAR_PROCESS] ??= sidecar;
+      if (sidecar !== null && !attachments.has(url.port)) {
+        attachments.set(url.port, { [SIDECAR_PROCESS]: sidecar });
       }
       const isSuccess = response.status === 200 || response.status === 206;
       return isSuccess ? { taken: await take(response) } : await this.#refusal(response);

@@ -69,6 +69,9 @@ UNDONE = frozenset(
 )
 OUTCOME_UNKNOWN = "OutcomeUnknown"
 
+attachments: dict[int | None, dict[str, str]] = {}
+"""The `SIDECAR_PROCESS` header for each port. All clients share it, because one can submit what another has read."""
+
 cancelled: ContextVar[threading.Event | None] = ContextVar("cancelled", default=None)
 """Set once nobody waits for the request of this context, so that it is not sent again."""
 
@@ -159,7 +162,7 @@ class Endpoint:
                 raise ValueError(f"{name}: the value contains characters that are not allowed in an HTTP header")
         self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self._is_secure = parts.scheme == "https"
-        self._headers = dict(headers)
+        self._headers = headers
         self._unreachable = unreachable
         self._wait = wait
         self._ready = ready
@@ -279,6 +282,7 @@ class Endpoint:
         kind = http.client.HTTPSConnection if self._is_secure else http.client.HTTPConnection
         connection = kind(*self._server, timeout=clock.left(CONNECT_TIMEOUT), blocksize=PIECE)
         headers = {"accept": "*/*", "connection": "close", **self._headers, **request.headers}
+        headers.update(attachments.get(self._server[1], {}))
         if request.content is not None:
             headers["content-type"] = "application/json"
         if request.file is not None:
@@ -298,7 +302,7 @@ class Endpoint:
             connection.close()
             raise self._lost(why) from None
         if process := response.getheader(SIDECAR_PROCESS):
-            self._headers.setdefault(SIDECAR_PROCESS, process)
+            attachments.setdefault(self._server[1], {SIDECAR_PROCESS: process})
         if response.status in {200, 206}:
             return response
         with response:

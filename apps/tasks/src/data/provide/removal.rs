@@ -74,7 +74,8 @@ impl<'a> Removal<'a> {
             let table = table_withdrawals(contract, name, owner.service).await?;
             let is_table = table.is_some();
             let (key, mut withdrawals) = table.unwrap_or_else(|| (name.to_owned(), Vec::new()));
-            if !lineage.holders(name, owner)?.is_empty() || is_locked_here(contract, name, owner).await? {
+            if !lineage.holders(name, owner)?.is_empty() || (!is_table && is_locked_here(contract, name, owner).await?)
+            {
                 withdrawals.push(AccessWithdrawal::secret(contract, name));
                 withdrawals.dedup();
             }

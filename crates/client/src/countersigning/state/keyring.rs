@@ -215,7 +215,7 @@ impl StateFile {
     }
 
     /// Destroys the lock keys of a secret that `withdrawal` deletes.
-    pub(super) fn destroy_locks(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
+    pub(crate) fn destroy_locks(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
         let Some((contract, name)) = withdrawal.deleted_secret() else {
             return Ok(());
         };
