@@ -17,7 +17,7 @@ enum Event {
     Fork,
     Refresh,
     Move,
-    /// The node restarts between the owner's signature and the delivery, and so loses the lock key.
+    /// Between the owner's signature and the delivery, another clean room asks, and a restart loses the lock key.
     Restart,
     /// A copy gets a custom constitution.
     Rules,
@@ -59,11 +59,21 @@ impl History<'_> {
         self.world.run_with("off", "founder", line)?.expect_success(line)
     }
 
-    /// Sends a request for the key, and leaves without its response.
-    async fn abandon_request(&self) -> Result<()> {
+    /// Requests the key, which must not come without another signature, and leaves.
+    async fn abandon_request(&self, room: &CleanRoom) -> Result<()> {
         let api = self.world.node(self.followed).api(None)?;
-        let (path, body) = (path(&self.world.secret(1, "rows")), self.world.room.request());
-        assert!(tokio::time::timeout(PATIENCE, api.post_json(&path, &body)).await.is_err(), "{:?}", self.events);
+        let (path, body) = (path(&self.world.secret(1, "rows")), room.request());
+        let answer = tokio::time::timeout(5 * PATIENCE, api.post_json(&path, &body)).await;
+        assert!(answer.is_err(), "{:?}", self.events);
+        Ok(())
+    }
+
+    /// Leaves the lock key in the node's memory, for a request that nobody collects.
+    async fn strand_key(&self, room: &CleanRoom) -> Result<()> {
+        self.abandon_request(room).await?;
+        // The node keeps running a request for five seconds, and would deliver to nobody.
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        assert!(self.world.offer_to(&self.profiles, self.followed).await?);
         Ok(())
     }
 
@@ -79,10 +89,8 @@ impl History<'_> {
             Event::Move => self.hand_over().await?,
             Event::Restart => {
                 let before = self.world.counted(self.followed).await?;
-                self.abandon_request().await?;
-                // The node keeps running a request for five seconds, and would deliver to nobody.
-                tokio::time::sleep(Duration::from_secs(5)).await;
-                assert!(self.world.offer_to(&self.profiles, self.followed).await?);
+                self.strand_key(&self.world.room).await?;
+                self.abandon_request(&clean_room(self.world.strict.host)?).await?;
                 self.world.restart(self.followed).await?;
                 assert!(self.world.obtain(self.followed, &self.profiles).await?.is_some(), "{:?}", self.events);
                 assert_eq!(self.world.counted(self.followed).await?, before + 1);
@@ -191,6 +199,8 @@ impl History<'_> {
         assert_eq!(error_code(&room, &key)?, "AwaitingOwner");
         self.world.offer_to(&self.profiles, self.followed).await?;
         assert!(room.post(&key)?.body.contains(DATA_KEY));
+        let late = clean_room(self.world.strict.host)?;
+        self.strand_key(&late).await?;
 
         // The service never hears of the removal.
         let profiles = self.world.point(&self.world.profile, self.followed)?;
@@ -204,11 +214,12 @@ impl History<'_> {
             assert_eq!(self.world.obtain(copy, &self.profiles).await?, None, "{copy} after {:?}", self.events);
         }
 
-        // The clean room still has the rows.
+        // One clean room still has the rows, and the node has a key for another.
         let consortium = &self.world.strict.service.consortium;
         let api = self.world.node(self.followed).api(Some(consortium.first()))?;
         consortium.pass(&api, &self.world.custom_rules().await?).await?;
         assert_eq!(error_code(&room, &format!("/{}", self.world.secret(0, "old")))?, "RulesChanged");
+        self.abandon_request(&late).await?;
         Ok(())
     }
 }
