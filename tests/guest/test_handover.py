@@ -43,6 +43,7 @@ def test_successor_releases_an_earlier_deposit(service: Service, tmp_path: Path)
         study.cgs("deployment guest --policy new-policy.json", manifest("clean-room"), *study.binding())
         study.run("deployment check study")
         study.cgs("policy replace study --file new-policy.json --vote")
+        study.cgs("consent give study")
         assert_clean_room_answers(study, tmp_path)
     finally:
         successor.power_off()

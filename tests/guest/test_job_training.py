@@ -46,6 +46,7 @@ def set_up_contract(service: Service) -> None:
     (directory / "data").mkdir()
     for owner, table in (("ada", "patients.csv"), ("birch", "claims.csv")):
         service.cgs(f"--profile {owner} data provide {CONTRACT} {table}")
+        assert service.json(f"--profile {owner} status {CONTRACT}")["guarantee"]["holds"]
     for encrypted in directory.glob("*.age"):
         shutil.move(encrypted, directory / "data")
 
