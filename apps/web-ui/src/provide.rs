@@ -72,6 +72,8 @@ struct OwnDataSection<'a> {
     form_token: &'a str,
     /// Each data set, with the jobs that a refresh would stop.
     data_sets: Vec<(ProvidedData, Vec<AffectedJob>)>,
+    /// The names and encoded names of the member's other secrets, if this profile countersigns.
+    other_keys: Vec<(&'a str, String)>,
     agent: &'a agent::Agent,
     removal_effect: &'static str,
     /// The other contracts that can use the member's data, which a removal does not reach.
@@ -100,8 +102,16 @@ pub(crate) async fn own_data(
         Box::pin(PendingFiles::read(contract, &owner.on(visit.service()))).await.ok()
     };
     let (provided, pending) = tokio::join!(data_sets(visit, contract), pending);
+    let provided = provided?;
+    let mut other_keys = Vec::new();
+    // A successor inherits the locks, but no record of the files.
+    if visit.service().countersigns(contract)? {
+        let own = secrets.iter().filter_map(|id| id.strip_prefix(me)?.strip_prefix('_'));
+        let others = own.filter(|name| provided.iter().all(|data| data.name != *name));
+        other_keys.extend(others.map(|name| (name, segment(name))));
+    }
     let mut listed = Vec::new();
-    for data in provided? {
+    for data in provided {
         // A table for queries has its own page.
         if data.table.is_none() && secrets.contains(&format!("{me}_{}", data.name)) {
             let stopped = provide::pinned_jobs(contract, &data.name, visit.service()).await?;
@@ -114,14 +124,17 @@ pub(crate) async fn own_data(
         removal_effect: REMOVAL_EFFECT,
         elsewhere: if listed.is_empty() { None } else { other_contracts_note(visit.service(), contract).await },
         data_sets: listed,
+        other_keys,
         agent: &visit.site.agent,
     };
-    let remove = |(ProvidedData { name, .. }, _): &(ProvidedData, _)| {
-        let form = format!("{}/{name}/remove-data", page_url(contract));
+    let remove = |name: &str| {
+        let form = format!("{}/{}/remove-data", page_url(contract), segment(name));
         FormAction::from_label(form, &format!("remove {name}"))
     };
     let mut html = render(&section)?;
-    let mut actions: Vec<FormAction> = section.data_sets.iter().map(remove).collect();
+    let names = section.data_sets.iter().map(|(data, _)| data.name.as_str());
+    let mut actions: Vec<FormAction> =
+        names.chain(section.other_keys.iter().map(|(name, _)| *name)).map(remove).collect();
     if let Some(offer) = offer {
         let form = delivery::DeliverySection {
             address: format!("{}/deliver", section.address),

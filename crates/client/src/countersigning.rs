@@ -158,6 +158,17 @@ impl Profiles {
             .map_or_else(|| vec![contract.to_owned()], |own| own.contracts.iter().cloned().collect()))
     }
 
+    /// Returns the names of the secrets that a profile has locked under a contract's lineage.
+    ///
+    /// # Errors
+    /// See [`Self::countersigned_contracts`].
+    pub fn locked_secrets(&self, name: &str, contract: &str) -> Result<Vec<String>> {
+        let file = self.countersigning_file(name)?;
+        let mut keyrings = file.keyrings()?;
+        let keyring = file.read()?.first_contract(contract).and_then(|first| keyrings.remove(first));
+        Ok(keyring.unwrap_or_default().names())
+    }
+
     /// Stops signing for a contract under which a profile has locked data, and destroys its keys. Call this before
     /// [`Service::leave_countersigning`], because the host can stall even the connection. Returns whether it had any.
     ///
@@ -195,6 +206,14 @@ impl Service {
     pub fn cannot_countersign(&self, contract: &str) -> Result<bool> {
         let state = self.countersigning_state()?;
         Ok(state.lineage(contract).is_none_or(|own| matches!(own.role, Role::Moved(_) | Role::Left)))
+    }
+
+    /// Returns whether this profile has [left](Self::leave_countersigning) a contract, even if the service has not heard.
+    ///
+    /// # Errors
+    /// [`ClientError::File`] or [`ClientError::Content`].
+    pub fn has_left(&self, contract: &str) -> Result<bool> {
+        Ok(self.countersigning_state()?.lineage(contract).is_some_and(|own| own.role == Role::Left))
     }
 
     /// Returns whether this profile countersigns any contract.

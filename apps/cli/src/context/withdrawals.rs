@@ -20,6 +20,10 @@ impl Context {
         let (profiles, profile) = (self.profiles()?, self.profile()?);
         let _held = hosting::countersigner::hold_withdrawals(&self.active_profile()?);
         let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
+        let deleted = withdrawals.iter().find_map(AccessWithdrawal::deleted_secret);
+        let locked = deleted.and_then(|(contract, _)| profiles.locked_secrets(&profile, contract).ok());
+        let locked = locked.unwrap_or_default();
+        let destroys = deleted.is_some_and(|(_, name)| locked.iter().any(|locked| locked == name));
         for withdrawal in withdrawals {
             // The command itself reports a missing profile.
             if let Err(why) = profiles.keep_withdrawal(&profile, None, withdrawal)
@@ -54,13 +58,24 @@ impl Context {
             && withdrawals.iter().all(is_enforced)
             && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
         {
+            if !destroys && !locked.is_empty() && withdrawals.iter().any(|withdrawal| !earlier.contains(withdrawal)) {
+                self.note(format!(
+                    "warning: no key was destroyed, because this profile has locked only {locked:?}. It will still send the \
+                     deletion"
+                ));
+                return outcome;
+            }
             self.note(format!(
                 "warning: the service has not confirmed this, so your profile will send it again. Any name after the contract's is \
                  unchecked, so check its spelling: {}",
                 one_line(&hints::client_message(why))
             ));
-            return self.show(&serde_json::json!({ "withdrawn": withdrawals, "recorded": false }), || {
-                "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into()
+            return self.show(&serde_json::json!({ "withdrawn": withdrawals, "recorded": false }), || match destroys {
+                true => "withdrawn: the lock key is destroyed. To delete any encrypted files, repeat this when online"
+                    .into(),
+                false => {
+                    "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into()
+                }
             });
         }
         self.warn_of_pending_withdrawals(&profile);

@@ -158,9 +158,16 @@ pub(crate) fn describe_waiting(
     for chain in chains {
         let contract = one_line(chain.latest_contract());
         let is_countersigner = !session.cannot_countersign(&chain.contract_id)?;
+        let has_left = session.has_left(&chain.contract_id)?;
         lines.extend(chain.awaited().map(|member| {
             if session.me() != Some(member) {
                 format!("{contract} waits for {}'s machine to countersign", one_line(people.name(member)))
+            } else if has_left {
+                let leave = context.command(&format!("consent leave {}", crypto::shell_word(chain.latest_contract())));
+                format!(
+                    "{contract} waits, because the service has not recorded your departure. Run `{}`",
+                    one_line(&leave)
+                )
             } else if is_countersigner {
                 format!(
                     "{contract} waits for your countersignature. If that lasts, run `{}`, which says why this \

@@ -21,8 +21,8 @@ impl Locking {
             Self::Pointless => None,
             Self::Required => is_new.then(|| {
                 let text = format!(
-                    "only this profile can unlock your data in {contract}, so clean rooms and results wait while this \
-                     machine is off. If you lose this profile, you need your spare key, and must provide the data again"
+                    "only the profile that first provides your data to {contract} can unlock it, so clean rooms and results \
+                     wait while its machine is off. If you lose it, you need your spare key, and must provide the data again"
                 );
                 RiskFinding::new(Concern::FirstLock, text)
             }),

@@ -224,6 +224,7 @@ fn d243_removal_in_a_browser_destroys_the_lock_key_while_the_host_stalls() {
         let server = Server::start(interface, founder, "me");
         let client = server.client("sam");
         let page = client.get("/ui/contracts/study/data");
+        assert!(page.text.contains("/study/data/rows/pause-data"), "{page:#?}");
         let remove = move || {
             client.post("/ui/contracts/study/data/rows/remove-data", &[("form_token", page.field("form_token"))])
         };

@@ -79,6 +79,14 @@ impl Lock {
 }
 
 impl Keyring {
+    /// Returns the names of the locked secrets.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.locks.iter().map(|lock| lock.name.clone()).collect();
+        names.sort();
+        names.dedup();
+        names
+    }
+
     /// Returns a copy whose keys are encrypted to `to`.
     pub(super) fn resealed(&self, from: &SigningKey, to: &PublicKey) -> Result<Self> {
         let mut copy = Self { transfer_key: None, ..self.clone() };

@@ -270,9 +270,9 @@ fn d244_countersigner_starts_itself_and_a_clean_room_stays_under_the_approved_ru
         let owner = |line: &str| world.run_with("on", &world.profile, line);
         let put = format!("secret put {CONTRACT} rows --value hunter2 {ACCEPT}");
         let first = owner(&put)?;
-        assert!(first.code == 0 && first.stderr.contains("only this profile can unlock"), "{first:?}");
+        assert!(first.code == 0 && first.stderr.contains("can unlock it"), "{first:?}");
         let again = owner(&put)?;
-        assert!(again.code == 0 && !again.stderr.contains("only this profile can unlock"), "{again:?}");
+        assert!(again.code == 0 && !again.stderr.contains("can unlock it"), "{again:?}");
         let api = world.node(0).api(Some(&world.strict.service.consortium.members[1]))?;
         api.put(&path("secrets/rows"), &json!({"value": "hunter2"})).await?.expect_status(409)?;
         assert!(!world.decrypt(0)?.contains("hunter2"));
@@ -373,6 +373,10 @@ fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<(
         assert!(!world.succeed(&format!("secret list {CONTRACT}"))?.contains("plain"));
 
         let profiles = world.point(&world.profile, 0)?;
+        let offline = client::Profile { url: "https://127.0.0.1:1".into(), ..profiles.load(&world.profile)? };
+        profiles.replace(&world.profile, &offline)?;
+        let misspelt = world.run_with("off", &world.profile, &format!("data remove {CONTRACT} row --yes"))?;
+        assert!(misspelt.code != 0 && misspelt.stderr.contains(r#"["more", "rows"]"#), "{misspelt:?}");
         for (line, left) in [
             (format!("data remove {CONTRACT} rows --yes"), vec![json!("more")]),
             (format!("consent leave {CONTRACT}"), Vec::new()),
@@ -386,6 +390,12 @@ fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<(
             command.wait()?;
             assert_eq!(world.keyring(&world.profile)?.0, left, "{line}");
         }
+        // The profile knows that it has yet to tell the service.
+        world.point(&world.profile, 0)?;
+        assert!(world.announce(0, "waiting").await?);
+        let status = world.run_with("off", &world.profile, "status")?;
+        assert!(status.stderr.contains(&format!("consent leave {CONTRACT}")), "{status:?}");
+        world.succeed(&format!("consent leave {CONTRACT}"))?;
         Ok(())
     })
 }
