@@ -5,6 +5,7 @@ guest's clock advances by one nanosecond for each instruction, because scripts w
 """
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -44,3 +45,5 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Service]:
         yield founded
     finally:
         founded.power_off()
+        # A countersigner ends with its profile.
+        shutil.rmtree(founded.directory / "profiles", ignore_errors=True)

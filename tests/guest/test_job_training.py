@@ -45,7 +45,7 @@ def set_up_contract(service: Service) -> None:
     subprocess.run([sys.executable, EXAMPLES / "tables.py"], cwd=directory, check=True)
     (directory / "data").mkdir()
     for owner, table in (("ada", "patients.csv"), ("birch", "claims.csv")):
-        service.cgs(f"--profile {owner} data provide {CONTRACT} {table}")
+        service.cgs(f"--profile {owner} data provide {CONTRACT} {table} --table")
         assert service.json(f"--profile {owner} status {CONTRACT}")["guarantee"]["holds"]
     for encrypted in directory.glob("*.age"):
         shutil.move(encrypted, directory / "data")
