@@ -17,7 +17,7 @@ const NOTICE_AFTER_MS = 1_000;
 /** Time after which a server is asked whether it is ready before it gets a request that cannot be repeated. */
 const IDLE_MS = 2_000;
 const TRANSACTION = "x-ms-ccf-transaction-id";
-/** Names the sidecar that has received locked data. It is sent back, so that a restarted sidecar refuses this program. */
+/** Names the sidecar that has received locked data. It is sent back, so that a restarted one refuses this program. */
 const SIDECAR_PROCESS = "x-cgs-sidecar-process";
 /** That header for each port. All clients share it, because one can submit what another has read. */
 const attachments = new Map<string, Record<string, string>>();
@@ -248,7 +248,7 @@ export class Endpoint {
       connection = await connect(url, stop);
       const response = await exchange(connection, url, message, limit === undefined ? undefined : limit * 1000);
       const sidecar = response.headers.get(SIDECAR_PROCESS);
-      if (sidecar !== null && !attachments.has(url.port)) {
+      if (sidecar && !attachments.has(url.port)) {
         attachments.set(url.port, { [SIDECAR_PROCESS]: sidecar });
       }
       const isSuccess = response.status === 200 || response.status === 206;

@@ -45,7 +45,7 @@ IDLE = 2.0
 """Time after which a server is asked whether it is ready before it gets a request that cannot be repeated."""
 TRANSACTION = "x-ms-ccf-transaction-id"
 SIDECAR_PROCESS = "x-cgs-sidecar-process"
-"""Names the sidecar that has received locked data. It is sent back, so that a restarted sidecar refuses this program."""
+"""Names the sidecar that has received locked data. It is sent back, so that a restarted one refuses this program."""
 HEADER_VALUE = re.compile(r"[\t -~\x80-\xff]*")
 # A later request may succeed.
 TRANSIENT = frozenset({"EventsNotLoaded", "ServiceNotReady", "ServiceUnreachable"})
