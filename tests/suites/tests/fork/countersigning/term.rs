@@ -38,7 +38,7 @@ async fn d182_term_covers_the_first_deposit_and_replacements_name_the_countersig
     let [file, store] = ["rows.txt", "store"].map(|name| directory.join(name).display().to_string());
     std::fs::write(&file, "the rows")?;
     let provided = cgs(&own, &["data", "provide", CONTRACT, &file, "--raw", "--to", &store])?;
-    assert!(provided.code == 0 && provided.stderr.contains("If you lose this profile"), "{}", provided.stderr);
+    assert!(provided.code == 0 && provided.stderr.contains("you need your spare key"), "{}", provided.stderr);
     assert_eq!(Profiles::in_directory(own).countersigned_contracts("owner")?, [CONTRACT]);
     assert!(show(CONTRACT)?.contains("countersigner:"));
 
