@@ -21,9 +21,10 @@ impl Context {
         let _held = hosting::countersigner::hold_withdrawals(&self.active_profile()?);
         let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
         let deleted = withdrawals.iter().find_map(AccessWithdrawal::deleted_secret);
-        let locked = deleted.and_then(|(contract, _)| profiles.locked_secrets(&profile, contract).ok());
-        let locked = locked.unwrap_or_default();
-        let destroys = deleted.is_some_and(|(_, name)| locked.iter().any(|locked| locked == name));
+        let read_locks = || deleted.and_then(|(contract, _)| profiles.locked_secrets(&profile, contract).ok());
+        let has_deleted = |names: &[String]| deleted.is_some_and(|(_, name)| names.iter().any(|other| other == name));
+        let locked = read_locks().unwrap_or_default();
+        let destroys = has_deleted(&locked);
         for withdrawal in withdrawals {
             // The command itself reports a missing profile.
             if let Err(why) = profiles.keep_withdrawal(&profile, None, withdrawal)
@@ -58,6 +59,10 @@ impl Context {
             && withdrawals.iter().all(is_enforced)
             && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
         {
+            if destroys && read_locks().is_none_or(|left| has_deleted(&left)) {
+                self.note("warning: the lock key could not be destroyed, so repeat this command");
+                return outcome;
+            }
             if !destroys && !locked.is_empty() && withdrawals.iter().any(|withdrawal| !earlier.contains(withdrawal)) {
                 self.note(format!(
                     "warning: no key was destroyed, because this profile has locked only {locked:?}. It will still send the \
@@ -65,9 +70,10 @@ impl Context {
                 ));
                 return outcome;
             }
+            let unchecked =
+                if destroys { "" } else { ". Any name after the contract's is unchecked, so check its spelling" };
             self.note(format!(
-                "warning: the service has not confirmed this, so your profile will send it again. Any name after the contract's is \
-                 unchecked, so check its spelling: {}",
+                "warning: the service has not confirmed this, so your profile will send it again{unchecked}: {}",
                 one_line(&hints::client_message(why))
             ));
             return self.show(&serde_json::json!({ "withdrawn": withdrawals, "recorded": false }), || match destroys {

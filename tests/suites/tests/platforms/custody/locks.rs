@@ -377,6 +377,12 @@ fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<(
         profiles.replace(&world.profile, &offline)?;
         let misspelt = world.run_with("off", &world.profile, &format!("data remove {CONTRACT} row --yes"))?;
         assert!(misspelt.code != 0 && misspelt.stderr.contains(r#"["more", "rows"]"#), "{misspelt:?}");
+        // Not even root can replace a mount point.
+        let keyring = world.strict.profiles(&world.profile).join(&world.profile).join("countersigning-locks.json");
+        suites::run(Command::new("mount").arg("--bind").args([&keyring, &keyring]))?.expect_success("mount")?;
+        let unwritten = world.run_with("off", &world.profile, &format!("data remove {CONTRACT} rows --yes"))?;
+        assert!(unwritten.code != 0 && unwritten.stdout.is_empty(), "{unwritten:?}");
+        suites::run(Command::new("umount").arg(&keyring))?.expect_success("umount")?;
         for (line, left) in [
             (format!("data remove {CONTRACT} rows --yes"), vec![json!("more")]),
             (format!("consent leave {CONTRACT}"), Vec::new()),
