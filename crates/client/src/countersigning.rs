@@ -40,8 +40,8 @@ pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
 pub use rounds::Rounds;
 pub(crate) use standing::{Signer, Standing};
 use state::Divergence;
-pub use state::Verdict;
-pub(crate) use state::{Role, State, StateFile};
+pub use state::{Role, Verdict};
+pub(crate) use state::{State, StateFile};
 
 const STATUS_PATH: &str = "/app/countersigners";
 
@@ -199,21 +199,12 @@ impl Service {
         Ok(self.chains(&query).await?.departed)
     }
 
-    /// Returns whether this profile has handed a contract's countersigning over, or has never had it.
+    /// Returns what this profile does for a contract, or `None` if it has never countersigned it.
     ///
     /// # Errors
     /// [`ClientError::File`] or [`ClientError::Content`].
-    pub fn cannot_countersign(&self, contract: &str) -> Result<bool> {
-        let state = self.countersigning_state()?;
-        Ok(state.lineage(contract).is_none_or(|own| matches!(own.role, Role::Moved(_) | Role::Left)))
-    }
-
-    /// Returns whether this profile has [left](Self::leave_countersigning) a contract, even if the service has not heard.
-    ///
-    /// # Errors
-    /// [`ClientError::File`] or [`ClientError::Content`].
-    pub fn has_left(&self, contract: &str) -> Result<bool> {
-        Ok(self.countersigning_state()?.lineage(contract).is_some_and(|own| own.role == Role::Left))
+    pub fn countersigning_role(&self, contract: &str) -> Result<Option<Role>> {
+        Ok(self.countersigning_state()?.lineage(contract).map(|own| own.role.clone()))
     }
 
     /// Returns whether this profile countersigns any contract.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use client::{
     PinPolicy,
-    countersigning::{ChainStatus, Verdict},
+    countersigning::{ChainStatus, Role, Verdict},
 };
 use tasks::{error::Result, members::directory::MemberDirectory};
 
@@ -157,18 +157,17 @@ pub(crate) fn describe_waiting(
     let mut lines = Vec::new();
     for chain in chains {
         let contract = one_line(chain.latest_contract());
-        let is_countersigner = !session.cannot_countersign(&chain.contract_id)?;
-        let has_left = session.has_left(&chain.contract_id)?;
+        let role = session.countersigning_role(&chain.contract_id)?;
         lines.extend(chain.awaited().map(|member| {
             if session.me() != Some(member) {
                 format!("{contract} waits for {}'s machine to countersign", one_line(people.name(member)))
-            } else if has_left {
+            } else if role == Some(Role::Left) {
                 let leave = context.command(&format!("consent leave {}", crypto::shell_word(chain.latest_contract())));
                 format!(
                     "{contract} waits, because the service has not recorded your departure. Run `{}`",
                     one_line(&leave)
                 )
-            } else if is_countersigner {
+            } else if matches!(role, Some(Role::Countersigner | Role::Successor)) {
                 format!(
                     "{contract} waits for your countersignature. If that lasts, run `{}`, which says why this \
                      profile does not sign",

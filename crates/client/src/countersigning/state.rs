@@ -114,13 +114,15 @@ struct KeptWithdrawal {
 
 /// What a profile does for a lineage. No role leads back to an earlier one, except while the lineage has no contracts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Role {
+pub enum Role {
     /// It waits for the last link of the member's countersigner.
     Successor,
+    /// It signs for the member.
     #[default]
     Countersigner,
     /// It has stopped signing, to hand over to this PEM-encoded key.
     Moved(String),
+    /// It has stopped signing for good, even if the service has not heard of that.
     Left,
 }
 
