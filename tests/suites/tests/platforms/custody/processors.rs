@@ -1,10 +1,12 @@
 //! Services, recoveries and clean rooms on weaker processors. The simulated Milan stands for forged evidence.
 
+use std::process::Command;
+
 use attestation::snp::Family;
 use serde_json::{Value, json};
 use suites::{Result, Settings, action, audit_report};
 
-use super::handover::{deposit_key, spawn_clean_room, start_clean_room};
+use super::handover::{deposit_for_parties, deposit_key, spawn_clean_room, start_clean_room};
 use super::recovery::assert_refused;
 use super::strict_service::{AT_BASELINE, BELOW_BASELINE, OLD, StrictService};
 use crate::platforms::host::{Host, isolated};
@@ -14,6 +16,13 @@ use crate::rekey::founded::Founded;
 pub(super) const DEPOSIT: [&str; 8] =
     ["secret", "put", "c", "other", "--value", "secret", "--accept", "unidentified-clean-room"];
 const ADVICE: &str = "--accept forgeable-evidence";
+
+/// Runs a command as the founder, and leaves its countersigner running, which every key waits for after a [`DEPOSIT`].
+fn stay_online(strict: &StrictService<'_>, arguments: &[&str]) -> Result<()> {
+    let mut command = Command::new(suites::cgs_binary());
+    command.arg("--profile-dir").arg(strict.profiles("founder")).args(arguments).env("CGS_COUNTERSIGNER", "on");
+    suites::run(&mut command)?.expect_success(&arguments.join(" ")).map(drop)
+}
 
 pub(super) async fn start_recovery(strict: &mut StrictService<'_>) -> Result<()> {
     strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
@@ -73,7 +82,7 @@ fn d114_d123_bound_service_refuses_clean_rooms_on_milan_or_old_firmware() -> Res
     isolated(async |host| {
         let strict = StrictService::found(&host).await?;
         let key = deposit_key(&strict).await?;
-        strict.everyone(&DEPOSIT)?;
+        stay_online(&strict, &DEPOSIT)?;
         assert_eq!(start_clean_room(&host, &strict)?.post(&key)?.json(200)?["value"], "the key");
 
         let assert_rejected = |reason: &str| -> Result<()> {
@@ -117,7 +126,9 @@ fn d114_service_on_milan_needs_one_acceptance() -> Result<()> {
 
         strict.everyone(&["service", "verify", "--accept", "forgeable-evidence"])?;
         let sidecar = start_clean_room(&host, &strict)?;
-        strict.everyone(&DEPOSIT)?;
+        // A lock under `c` would end this clean room at the recovery (D243).
+        deposit_for_parties(&strict, "d").await?;
+        strict.everyone(&DEPOSIT.map(|word| if word == "c" { "d" } else { word }))?;
         assert_eq!(sidecar.post(&key)?.json(200)?["value"], "the key");
         start_recovery(&mut strict).await?;
         strict.everyone(&["member", "recover"])?;
