@@ -49,7 +49,7 @@ for part in 'Share [1, 2]' '(of the groups shown)' 'lists 1 of the groups' '"Sha
 done
 
 # A recipient reads the selected figure below the SQL, and learns how the days are numbered.
-echo 'SELECT STDDEV(age) AS spread FROM patients WHERE person IN (SELECT person FROM checkups WHERE dayofweek(day) < 6)' >spread.sql
+echo 'SELECT STDDEV(age) AS spread FROM patients WHERE person IN (SELECT person FROM checkups WHERE isodow(day) < 6)' >spread.sql
 ada query propose sample spread.sql --bound mean_age=0..100
 for party in ada birch; do
     approve $party sample spread

@@ -78,10 +78,9 @@ def test_d190_dated_file_is_offered_as_a_refresh(ada: Organisation) -> None:
     assert "provided ada/patients to study" in said
     assert "provided ada/patients to stats" in said
 
-    # A script still adds a table.
-    said = ada.run("cgs data provide study patients-2027-03.csv --allow-trusted-host")
-    assert "pass --name patients\n" in said
-    assert "provided ada/patients-2027-03 to study" in said
+    command = "cgs data provide study patients-2027-03.csv --allow-trusted-host"
+    assert "pass --name patients. To add another, pass --name patients-2027-03" in ada.run(command, code=2)
+    assert "provided ada/patients-2027-03 to study" in ada.run(f"{command} --name patients-2027-03")
 
 
 def test_d211_declining_a_removal_lifts_only_its_own_pause(ada: Organisation) -> None:

@@ -78,4 +78,4 @@ pub use summary::{ColumnSummary, ConversionSummary, StatedAssumption};
 pub use tally::MIN_PEOPLE;
 pub use values::{FixedPoint, Reason};
 pub use warning::{LeftOut, PUBLICATION_NOTICE, TableWarning};
-pub use widening::NotWider;
+pub use widening::FixedField;

@@ -1,14 +1,13 @@
-//! Wider versions of a description. Analyses that were approved for an earlier version keep running on a file that was
-//! converted with a wider one, so a wider version must preserve every value that the earlier one distinguishes.
+//! Later versions of a description. The query engine decides which approved analyses a change stops.
 
-use crate::{Column, Table, values::is_missing};
+use crate::{Column, Rows, Table, values::is_missing};
 
-/// The reason why a description is not a wider version of another.
+/// The reason why a description cannot be the next version of another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("table.{field} {why}")]
 #[non_exhaustive]
-pub struct NotWider {
-    /// Path of the field within the description, such as `columns.age`.
+pub struct FixedField {
+    /// Path of the field within the description, such as `person`.
     pub field: String,
     /// What the field must be.
     pub why: String,
@@ -25,15 +24,15 @@ impl Table {
         })
     }
 
-    /// Checks that this description covers everything that `current` covers, for the same people, data and budget. It
-    /// can list more values, larger ranges and more columns, and can change how the owner's file is written.
+    /// Checks that this description is for the same people, data and budget as `current`. Its columns can differ. Clean
+    /// rooms apply the same rule (`agreed.py`).
     ///
     /// # Errors
-    /// Returns the first field that is narrower or has another meaning.
-    pub fn check_wider_than(&self, current: &Self) -> Result<(), NotWider> {
+    /// Returns the first field that must not change.
+    pub fn check_follows(&self, current: &Self) -> Result<(), FixedField> {
         let require = |is_met: bool, field: &str, why: String| {
             let field = field.to_owned();
-            is_met.then_some(()).ok_or(NotWider { field, why })
+            is_met.then_some(()).ok_or(FixedField { field, why })
         };
         require(self.data == current.data, "data", format!("must stay {:?}", current.data))?;
         require(self.budget == current.budget, "budget", format!("must stay {:?}", current.budget))?;
@@ -45,23 +44,24 @@ impl Table {
             "person",
             "must keep its column name, its kind and its matching rules".into(),
         )?;
-        require(
-            self.rows == current.rows,
-            "rows",
-            format!("must stay {}", serde_json::Value::from(current.rows.clone())),
-        )?;
+        let rows = if current.rows == Rows::One { "one row" } else { "several rows" };
+        let keeps_rows = (self.rows == Rows::One) == (current.rows == Rows::One);
+        require(keeps_rows, "rows", format!("must still allow {rows} for each person"))?;
         require(
             self.row_limit() >= current.row_limit(),
             "mostRows",
             format!("must be at least {}", current.row_limit()),
-        )?;
-        for (name, column) in &current.columns {
-            let wider = self.columns.get(name).ok_or_else(|| "must not be removed".to_owned());
-            wider
-                .and_then(|wider| check_column(wider, column))
-                .map_err(|why| NotWider { field: format!("columns.{name}"), why })?;
+        )
+    }
+
+    /// Removes the column with this name or header, and returns whether there was one.
+    pub fn remove_column(&mut self, named: &str) -> bool {
+        let count = self.columns.len();
+        self.columns.retain(|name, column| name != named && !column.header(name).eq_ignore_ascii_case(named));
+        if let Rows::Several(order) = &mut self.rows {
+            order.take_if(|name| !self.columns.contains_key(name.as_str()));
         }
-        Ok(())
+        self.columns.len() < count
     }
 }
 
@@ -85,58 +85,6 @@ impl Column {
             }
             _ => {}
         }
-    }
-}
-
-fn check_column(wider: &Column, current: &Column) -> Result<(), String> {
-    match (wider, current) {
-        (
-            Column::Integer { least, most, decimals, clamp, .. },
-            Column::Integer { least: low, most: high, decimals: places, clamp: was_clamped, .. },
-        ) => {
-            if least > low || most < high {
-                Err(format!("must include the range {low} to {high}"))
-            } else if decimals != places {
-                Err(format!("must keep {places} decimals"))
-            } else if clamp != was_clamped {
-                // Otherwise a value beyond a shared bound would be capped where it used to be missing, or the reverse.
-                Err(format!("must keep clamp set to {was_clamped}"))
-            } else {
-                Ok(())
-            }
-        }
-        (
-            Column::Date { least, most, time_zone, .. },
-            Column::Date { least: first, most: last, time_zone: zone, .. },
-        ) => {
-            // Dates in the form 2025-01-31 sort in chronological order.
-            if least > first || most < last {
-                Err(format!("must include the dates {first} to {last}"))
-            } else if time_zone != zone {
-                Err("must keep its time zone, which decides the day of each time".into())
-            } else if current.has_time() && !wider.has_time() {
-                Err("must keep the time of day".into())
-            } else if current.is_open_ended() && !wider.is_open_ended() {
-                Err("must stay open-ended".into())
-            } else {
-                Ok(())
-            }
-        }
-        (Column::Text { choices, other, .. }, Column::Text { choices: listed, other: fallback, .. }) => {
-            if let Some(choice) = listed.iter().find(|choice| !choices.contains(choice)) {
-                return Err(format!("must still list {choice:?}"));
-            }
-            match (other, fallback) {
-                (_, Some(fallback)) if other.as_ref() != Some(fallback) => {
-                    Err(format!("must keep counting unlisted values as {fallback:?}"))
-                }
-                (Some(other), None) if listed.contains(other) => Err(format!(
-                    "must not count unlisted values as {other:?}, which already has a meaning. Add a new value for them"
-                )),
-                _ => Ok(()),
-            }
-        }
-        _ => Err("must keep its type".into()),
     }
 }
 
@@ -165,46 +113,40 @@ mod tests {
     }
 
     #[test]
-    fn more_values_larger_ranges_and_more_columns_are_wider() {
-        let wider = table(&[
+    fn columns_can_change_in_any_way() {
+        let next = table(&[
             ("mostRows", json!(20)),
             ("person.from", json!("E-mail")),
-            ("columns.age.most", json!(120)),
-            ("columns.day.most", json!("2026-12-31")),
-            ("columns.ward.choices", json!(["lungs", "heart", "other"])),
-            ("columns.sex.choices", json!(["f", "m", "unlisted"])),
-            ("columns.sex.other", json!("unlisted")),
+            ("rows", json!({"several": "day"})),
+            ("columns.age", json!({"type": "text", "choices": ["0"]})),
+            ("columns.day.timeZone", json!("UTC")),
+            ("columns.ward.choices", json!(["lungs", "other"])),
             ("columns.cost", json!({"type": "integer", "least": 0, "most": 9})),
         ]);
-        assert_eq!(wider.check_wider_than(&table(&[])), Ok(()));
-        assert!(table(&[]).check_wider_than(&wider).is_err());
+        assert_eq!(next.check_follows(&table(&[])), Ok(()));
+        assert_eq!(table(&[("columns", json!({}))]).check_follows(&table(&[])), Ok(()));
     }
 
     #[test]
-    fn change_of_meaning_is_reported_with_its_field() {
+    fn change_of_the_people_or_budget_is_reported_with_its_field() {
         for (path, value, field) in [
             ("data", json!("birch/patients"), "data"),
             ("budget", json!("another"), "budget"),
             ("person.kind", json!("id"), "person"),
             ("person.column", json!("address"), "person"),
-            ("rows", json!({"several": "day"}), "rows"),
             ("mostRows", json!(9), "mostRows"),
-            ("columns", json!({}), "columns.age"),
-            ("columns.age.least", json!(1), "columns.age"),
-            ("columns.age.most", json!(99), "columns.age"),
-            ("columns.age.decimals", json!(1), "columns.age"),
-            ("columns.age.clamp", json!(false), "columns.age"),
-            ("columns.age", json!({"type": "text", "choices": ["0"]}), "columns.age"),
-            ("columns.day.least", json!("2025-01-02"), "columns.day"),
-            ("columns.day.most", json!("2025-12-30"), "columns.day"),
-            ("columns.day.timeZone", json!("Europe/Berlin"), "columns.day"),
-            ("columns.ward.choices", json!(["lungs", "other"]), "columns.ward"),
-            ("columns.ward.other", json!("heart"), "columns.ward"),
-            ("columns.sex.other", json!("m"), "columns.sex"),
         ] {
-            let refused = table(&[(path, value)]).check_wider_than(&table(&[]));
+            let refused = table(&[(path, value)]).check_follows(&table(&[]));
             assert_eq!(refused.unwrap_err().field, field, "{path}");
         }
+        assert_eq!(Table { rows: Rows::One, ..table(&[]) }.check_follows(&table(&[])).unwrap_err().field, "rows");
+    }
+
+    #[test]
+    fn removed_column_no_longer_orders_the_rows() {
+        let mut dated = table(&[("rows", json!({"several": "day"})), ("columns.day.from", json!("Sold on"))]);
+        assert!(dated.remove_column("sold on") && !dated.remove_column("day") && !dated.remove_column("email"));
+        assert_eq!((&dated.rows, dated.columns.len()), (&Rows::Several(None), 3));
     }
 
     #[test]

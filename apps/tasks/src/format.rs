@@ -1,5 +1,7 @@
 //! Formats dates, numbers and lists for people.
 
+use std::collections::BTreeMap;
+
 use strict_input::amount::Amount;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
@@ -77,6 +79,12 @@ pub(crate) fn amount(thousandths: u64, exact: Option<&str>) -> String {
 pub fn format_moment(text: &str) -> String {
     let short = text.strip_suffix(":00Z").or_else(|| text.strip_suffix('Z')).unwrap_or(text);
     short.replace('T', " ") + " UTC"
+}
+
+/// Says when the owners provided the inputs of a result, given each input's RFC 3339 time.
+pub(crate) fn describe_input_dates(dates: &BTreeMap<String, String>) -> Option<String> {
+    let dated: Vec<String> = dates.iter().map(|(name, date)| format!("{name} of {}", format_moment(date))).collect();
+    (!dated.is_empty()).then(|| format!("Computed from {}.", format_list(&dated)))
 }
 
 /// The current time as `YYYY-MM-DD HH:MM:SS` in UTC.

@@ -5,7 +5,7 @@
 //! 3. [`AvailableTables::compose`] turns a [`Draft`] into an [`QueryDefinition`], with its pinned descriptions and charges.
 //! 4. [`Accuracy`] and [`DryRun`] say what the analysis counts, or what is wrong with it.
 //! 5. [`NewQuery`] stores the analysis and proposes it. Its approvers translate its [`SqlSource`] again.
-//! 6. [`run::RunPlan`] requests an answer.
+//! 6. [`run::RunPlan`] requests an answer, unless a table's new description has made the query [`outdated`].
 //!
 //! The translator and the query engine are Python programs. This module builds their requests and reads their
 //! responses.
@@ -16,6 +16,7 @@ pub mod cost;
 mod draft;
 mod dry_run;
 pub mod engine;
+pub mod outdated;
 pub mod parameter_uses;
 mod parameters;
 pub mod privacy;
@@ -29,6 +30,7 @@ pub mod test_run;
 #[cfg(test)]
 mod tests;
 pub mod translator;
+pub mod versions;
 
 pub use accuracy::Accuracy;
 pub use draft::{DEFAULT_AMOUNT, DEFAULT_SMALLEST_GROUP, Draft};

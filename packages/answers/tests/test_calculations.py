@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 import pytest
 from random_tables import description
 
-from answers.agreed import clamped_within
 from answers.database import Database
 from answers.people_3.answer import GaussianMechanism
 from answers.people_3.explanation import explain
@@ -341,9 +340,6 @@ def test_a_cap_is_reported_if_it_can_change_a_condition() -> None:
     for test in ("bills.due 500", "bills.due 0 or more", "total bills.due above 600", "bills.due times 2 above 600"):
         assert plan_of(f"people in bills; with {test}").row_bounds.keys() == {"bills.due"}
     assert not plan_of("people in bills; with bills.due 500 or more or bills.due is missing").row_bounds
-    wider = table("sales", "one", number={"type": "integer", "least": 0, "most": 99})
-    tables = {"sales": clamped_within(TABLES["sales"], wider)}
-    assert parse("people in sales\nwith sales.number 5 to 20", {}, tables).row_bounds
 
 
 def test_decimals_of_a_rate() -> None:

@@ -1,4 +1,4 @@
-"""An answer lists the settings that change values, and the time zones that it mixes."""
+"""An answer lists the settings that change values, and mixes no time zones."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import pytest
 from examples import DAY, analysis, choices, described
 
 from answers.accuracy import accuracy_of
-from answers.agreed import clamped_within
 from answers.approved import Approved
+from answers.changes import with_settings_of
 from answers.figures import encoded
 from answers.tables import Table
 from answers.try_out import answer_to
@@ -97,7 +97,7 @@ def test_matching_rules_are_listed(kind: str, matching: dict[str, Any], words: s
 
 def test_approved_analysis_lists_the_settings_of_a_wider_version() -> None:
     first, wider = (Table.of("t", table(x=NUMBER | {"missing": [code]})) for code in ("8", "9"))
-    approved = Approved.of(analysis_of("people in t; by t.x each 1"), {}, {"t": clamped_within(first, wider)})
+    approved = Approved.of(analysis_of("people in t; by t.x each 1"), {}, {"t": with_settings_of(first, wider)})
     assert [one["code"] for one in approved.mechanism.accuracy()["losses"]].count("MissingCodes") == 2
 
 
@@ -106,7 +106,7 @@ def test_approved_analysis_at_the_size_limit_loses_only_the_settings(monkeypatch
         text = 'people in t; by t.x each 1; count people as "N"; show groups by "N"'
         return Approved.of(analysis_of(text), {}, {"t": Table.of("t", table(x=NUMBER | {"missing": ["9"]}))})
 
-    monkeypatch.setattr("answers.people_3.answer.MOST_BYTES", approve().length - 1)
+    monkeypatch.setattr("answers.people_3.answer.MOST_BYTES", approve().mechanism.longest)
     codes = [one["code"] for one in approve().mechanism.accuracy()["losses"]]
     assert codes == ["Range", "RepeatedPerson", "WithoutPerson"]
 
@@ -117,9 +117,7 @@ def with_zones(lines: str, zone: dict[str, str]) -> dict[str, Any]:
         "orders": described("ada/orders", {"several": "day"}, day=TIME | UTC, due=DAY | zone, n=NUMBER),
         "calls": described("birch/calls", {"several": "day"}, day=TIME | zone, end=DAY | zone | {"openEnded": True}),
     }
-    figures = accuracy_of({"tables": tables, "analysis": analysis_of(lines)})
-    assert "refused" not in figures
-    return figures
+    return accuracy_of({"tables": tables, "analysis": analysis_of(lines)})
 
 
 @pytest.mark.parametrize(
@@ -142,10 +140,9 @@ def with_zones(lines: str, zone: dict[str, str]) -> dict[str, Any]:
         ("with first orders.n above count calls", False),
     ],
 )
-def test_d170_comparison_with_a_column_without_a_zone_is_marked(lines: str, is_compared: bool) -> None:
+def test_d170_comparison_with_a_column_without_a_zone_is_refused(lines: str, is_compared: bool) -> None:
     people = "people in orders" + " and calls" * ("then calls" not in lines)
     for zone, is_mixed in (({}, is_compared), (UTC, False)):
-        figures = with_zones(f"{people}; {lines}", zone)
-        texts = [one["text"] for one in figures["losses"] if one["code"] == "MixedZones"]
-        assert bool(texts) == is_mixed == ("time zones differ" in figures["measures"][0].get("qualifier", ""))
-        assert all("(no time zone)" in text and "orders.day (“UTC”)" in text for text in texts)
+        refusal = with_zones(f"{people}; {lines}", zone).get("refused")
+        assert bool(refusal) == is_mixed
+        assert not refusal or ("(no time zone)" in refusal["text"] and "orders.day (“UTC”)" in refusal["text"])

@@ -1,4 +1,4 @@
-"""Wider versions of a table's description, and the analyses that pin them."""
+"""Later versions of a table's description, and the analyses that pin them."""
 
 from __future__ import annotations
 
@@ -9,11 +9,15 @@ from typing import Any
 import pytest
 from cgs import CleanRoom, Consent
 from cgs.testing import FakeCleanRoom
-from examples import measure
+from examples import DAY
 
 from answers import room as rooms
+from answers.accuracy import accuracy_of
 from answers.agreed import digest
+from answers.changes import outdated_queries
+from answers.people_3.language import parse
 from answers.room import Room
+from answers.tables import Table
 
 FIRST: dict[str, Any] = {
     "data": "ada/patients",
@@ -29,6 +33,8 @@ WIDER: dict[str, Any] = {
         "age": {"type": "integer", "least": 0, "most": 110},
     },
 }
+AGE: dict[str, Any] = WIDER["columns"]["age"]
+WARD: dict[str, Any] = FIRST["columns"]["ward"]
 WARDS = ["heart"] * 400 + ["lungs"] * 300 + ["other"] * 200
 ROWS = ("person\tward\tage\n" + "".join(f"{number}\t{ward}\t50\n" for number, ward in enumerate(WARDS))).encode()
 
@@ -39,15 +45,20 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rooms, "FIRST_MOMENT", 0.01)
 
 
+def analysis(text: str, amount: str) -> dict[str, Any]:
+    """Returns an analysis that charges `amount`."""
+    return {"language": "people_3", "text": text, "amounts": {"privacy": amount}}
+
+
 def contract(second: dict[str, Any], pinned: dict[str, Any]) -> FakeCleanRoom:
     """Returns a clean room with two versions of a table, an analysis without a pin and an analysis with one."""
-    analysis = {"language": "people_3", "text": "people in patients\nby patients.ward", "amounts": {"privacy": "10"}}
+    wards = analysis("people in patients\nby patients.ward", "10")
     return FakeCleanRoom(
         data={"ada/patients": ROWS, "birch/claims": ROWS},
         budgets={"privacy": "40"},
         budget_units={"privacy": "rho"},
         tables={"patients": FIRST, "patients.v2": second},
-        analyses={"old": analysis, "new": {**analysis, "tables": {"patients": digest(pinned)}}},
+        analyses={"old": wards, "new": {**wards, "tables": {"patients": digest(pinned)}}},
     )
 
 
@@ -110,22 +121,60 @@ def test_withdrawing_the_table_stops_its_wider_version(tmp_path: Path, monkeypat
         assert fake.failures == {id: "ConsentMissing"}
 
 
-def test_numbers_beyond_the_pinned_range_are_clamped_and_reported(tmp_path: Path) -> None:
-    narrow = {**WIDER, "columns": {"age": {"type": "integer", "least": 0, "most": 40}}}
-    analysis = {
-        "language": "people_3",
-        "text": "people in patients\nsum patients.age 0 to 40",
-        "amounts": {"privacy": "40"},
-    }
-    tables = {"patients": narrow, "patients.v2": WIDER}
+def test_d246_only_an_analysis_that_a_change_affects_fails_and_is_not_charged(tmp_path: Path) -> None:
+    first = {**WIDER, "columns": {"fee": AGE, "age": {**AGE, "most": 40}, "ward": WIDER["columns"]["ward"]}}
+    texts = {"ages": "sum patients.age 0 to 40", "fees": "with patients.fee 1", "wards": "by patients.ward"}
     with FakeCleanRoom(
         data={"ada/patients": ROWS},
         budgets={"privacy": "40"},
         budget_units={"privacy": "rho"},
-        tables=tables,
-        analyses={"old": analysis},
+        tables={"patients": first, "patients.v2": WIDER},
+        analyses={name: analysis(f"people in patients\n{text}", "10") for name, text in texts.items()},
     ) as fake:
-        id = fake.ask("old")
+        ages, fees, wards = map(fake.ask, texts)
         run(tmp_path)
-        assert round(measure(fake.answers[id], "sum")["values"][0], -3) == 900 * 40
-        assert fake.answers[id]["rowBounds"] == {"patients.age": {"least": 0, "most": 40}}
+        assert fake.failures == {ages: "InputReplaced", fees: "InputReplaced"}
+        assert rounded_counts(fake.answers[wards]) == {"heart": 400, "other": 200, "lungs": 300}
+
+
+@pytest.mark.parametrize(
+    ("line", "pinned", "latest", "change"),
+    [
+        ("by t.x each 1", AGE, {"most": 120}, "now ranges from 0 to 120"),
+        ("with t.x 18 to 65", AGE, {"most": 120}, None),
+        ("with t.x 65 or more", AGE, {"most": 120}, "now ranges from 0 to 120"),
+        ("with t.x 65 or more", AGE | {"clamp": True}, {"most": 120}, None),
+        ("with t.x 18 to 65", AGE, {"most": 50}, "is described differently"),
+        ("with t.x 18 to 65", AGE, {"decimals": 1}, "is described differently"),
+        ("with t.x 18 to 65", AGE, {"missing": ["-9"], "from": "Age"}, None),
+        ("by t.x", DAY, {"most": "2030-12-31"}, f"now ranges from {DAY['least']} to 2030-12-31"),
+        ("by t.x", DAY, {"timeZone": "UTC"}, "is described differently"),
+        ("by t.x", DAY, {"time": True}, None),
+        ("by t.x", WARD, {"choices": ["heart", "other", "ear"]}, None),
+        ("with t.x other", WARD, {"choices": ["heart", "other", "ear"]}, "has new values"),
+        ("with t.x heart", WARD, {"choices": ["other"]}, "is described differently"),
+        ("by t.x", {"type": "text", "choices": ["a"]}, {"choices": ["a", "b"]}, "has new values"),
+        ("count people", AGE, {"most": 5}, None),
+    ],
+)
+def test_d246_change_stops_a_query_only_if_it_can_alter_a_figure(
+    line: str, pinned: dict[str, Any], latest: dict[str, Any], change: str | None
+) -> None:
+    tables = ({"t": FIRST | {"columns": {"x": column}}} for column in (pinned, pinned | latest))
+    query = dict(zip(("tables", "latest"), tables, strict=True)) | {"analysis": analysis(f"people in t\n{line}", "1")}
+    assert "refused" not in accuracy_of(query)
+    assert outdated_queries({"queries": [query]}) == {"changes": [[f"t.x {change}"] if change else []]}
+
+
+@pytest.mark.parametrize(
+    ("least", "clamp", "labels"),
+    [
+        (0, True, ["0", "1", "2 or more"]),
+        (-1, True, ["-1 or less", "0", "1", "2 or more"]),
+        (0, False, ["0", "1", "2"]),
+    ],
+)
+def test_capped_group_says_so(least: int, clamp: bool, labels: list[str]) -> None:
+    column = {"type": "integer", "least": least, "most": 2, "clamp": clamp}
+    plan = parse("people in t\nby t.x each 1", {}, {"t": Table.of("t", FIRST | {"columns": {"x": column}})})
+    assert list(plan.groupings[0].labels) == [*labels, "no value"]

@@ -99,6 +99,15 @@ def test_faulty_sql_is_refused_with_its_line_and_the_fix(text, expected):
     assert expected in problem
 
 
+@pytest.mark.parametrize("other", ["seen", "born"])
+def test_instant_is_compared_with_local_time_only_in_a_stated_zone(other):
+    tables = "SELECT count(*) FROM clicks, claims, patients WHERE"
+    [problem], _ = check(f"{tables} clicked < {other}", clicks=columns("clicked:timestamptz"))
+    form = "(clicks.clicked AT TIME ZONE 'Europe/Berlin')"
+    assert form in problem
+    assert check(f"{tables} {form} < {other}", clicks=columns("clicked:timestamptz")) == ([], [])
+
+
 @pytest.mark.parametrize(
     ("text", "reason"),
     [

@@ -167,7 +167,7 @@ SELECT SUM(CAST(amount AS INT)), AVG(power(amount, 2)), SUM(round(amount, 1)) FR
 SELECT AVG(price / quantity) FROM sales WHERE price / quantity > 20
 
 -- other dialects
-SELECT to_char(start, 'YYYY-MM') AS month, SUM(IFF(DATEDIFF('week', start, stop) > 1, NVL(change, 0), 0)) FROM stays
+SELECT to_char(start, 'YYYY-MM') AS month, SUM(IFF(DATEDIFF('day', start, stop) > 7, NVL(change, 0), 0)) FROM stays
 WHERE stop < DATEADD(day, 30, start) GROUP BY 1
 
 -- the spellings of SQL Server

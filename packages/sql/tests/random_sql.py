@@ -199,7 +199,7 @@ class Generator:
             self.one(f"lower(right({text}, 3)) {operator} lower(right({first}, 3))", self.typed_text(source)),
             self.one(day, day, f"date_trunc('month', {day})") + f" {operator} {self.fixed_day()}",
             self.one(
-                f"EXTRACT({self.one('month', 'dow', 'isodow', 'quarter')} FROM {day}) {operator} 2",
+                f"EXTRACT({self.one('month', 'isodow', 'quarter')} FROM {day}) {operator} 2",
                 f"year({day}) = 2025",
             ),
             self.one(
@@ -241,9 +241,7 @@ class Generator:
             text,
             self.one(text, f"coalesce({text}, 'unknown')", f"upper(left({text}, 1))"),
             f"date_trunc('{self.one('week', 'month', 'quarter', 'year')}', {day})",
-            self.one(
-                f"strftime({day}, '%Y-%m')", f"{self.one('year', 'month', 'dayname', 'dayofweek', 'hour')}({day})"
-            ),
+            self.one(f"strftime({day}, '%Y-%m')", f"{self.one('year', 'month', 'dayname', 'isodow', 'hour')}({day})"),
             self.one(
                 f"floor({value} / {width}) * {width}", f"least(floor({value} / {width}), 3)", f"{value} // {width}"
             ),

@@ -49,7 +49,6 @@ QUERIES = (
 EXCUSES = {
     "outliers": {("Range", "orders.amount")},
     "missing code": {("MissingCodes", "customers.age")},
-    "offsets": {("TimeZone", "orders.sold"), ("MixedZones", "orders.sold")},
 }
 REFUSALS = {"labelled total": "drop-totals", "unlabelled total": "keep-totals", "stray quotes": "unquoted"}
 PROVIDE_AND_OPEN = """
@@ -98,12 +97,22 @@ def check_job(tables: dict[str, list[Row]], files: dict[str, Path], quirk: str |
         assert [(Decimal(figure),) for figure in figures] == truth(tables, queries)
 
 
+def state_zone(description: Path) -> None:
+    """Gives every date column the zone of the true values, as the owners must before a query can compare them."""
+    document = json.loads(description.read_text())
+    for column in document["table"]["columns"].values():
+        column.update({"timeZone": "Etc/GMT+8"} if column["type"] == "date" else {})
+    description.write_text(json.dumps(document))
+
+
 def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iterator[tuple[Table, Path]]:
     """Yields each table's proposed description, and the rows that a clean room would read."""
     for name, path in files.items():
         options = ["--unquoted"] * (quirk == "stray quotes" and name == "orders")
         description = directory / f"{name}.json"
         description.write_bytes(cgs(directory, "table", "describe", path, "--data", f"ada/{name}", *options))
+        if quirk == "offsets":
+            state_zone(description)
         dev = ["dev", "--budget", "privacy of people: rho 1", "--", "sh", "-ec", PROVIDE_AND_OPEN, "sh", name]
         if options:
             cgs(directory, *dev, path, refusal=REFUSALS["stray quotes"])

@@ -123,9 +123,7 @@ def test_only_the_measures_that_list_a_bound_differ_because_of_it() -> None:
         "CAST(sold AS DATE) = CAST(seen AS DATE)",
     ],
 )
-def test_utc_is_not_compared_silently_with_local_time(test: str) -> None:
+def test_utc_is_not_compared_with_local_time(test: str) -> None:
     tables = {**TABLES, "ads": Table.of("ads", table("seen", seen={**MOMENT, "timeZone": "UTC"}))}
-    plan = Translation(
-        f"SELECT COUNT(DISTINCT person) FROM ads JOIN sales USING (person) WHERE {test}", tables, {}
-    ).uncut
-    assert losses.Losses(plan).qualifier(formula_of(plan, ("measure", 0))) == "time zones differ"
+    with pytest.raises(RefusedError, match="cannot be compared"):
+        Translation(f"SELECT COUNT(DISTINCT person) FROM ads JOIN sales USING (person) WHERE {test}", tables, {})

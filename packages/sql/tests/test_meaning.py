@@ -123,10 +123,8 @@ def test_other_spelling_of_a_boolean_or_code_is_a_listed_loss(condition: str) ->
 @pytest.mark.parametrize(
     ("value", "note"),
     [
-        ("dayofweek(start) BETWEEN 2 AND 6", "`dayofweek(start)` counts from 0 for Sunday"),
-        ("weekday(start) IN (0, 6, 7)", "from 0 for Sunday"),
-        ("EXTRACT(dow FROM start) > 4 AND EXTRACT(dow FROM start) < 7", "from 0 for Sunday"),
-        ("DATEPART('dayofweek', start)", "from 0 for Sunday"),
+        ("isodow(start) % 7", None),
+        ("isodow(start) % 7 + 1", None),
         ("isodow(start) IN (6, 7)", None),
         ("dayname(start)", None),
         ("date_diff('year', start, stop)", "calendar years"),
@@ -134,7 +132,6 @@ def test_other_spelling_of_a_boolean_or_code_is_a_listed_loss(condition: str) ->
         ("date_diff('week', start, stop)", "completed weeks"),
         ("date_diff('day', start, stop)", None),
         ("date_diff('day', start, (SELECT MIN(sold) FROM sales s WHERE s.person = t.person)) > 1", "completed days"),
-        ("DATETRUNC(week, start)", "Monday"),
         ("date_trunc('week', start)", None),
         ("LEAST(change, 5)", "skips an argument"),
         ("LEAST((SELECT COUNT(*) FROM sales s WHERE s.person = t.person), 5)", None),

@@ -42,6 +42,9 @@ pytest_runs! {
     },
 
     #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox"]
+    refreshes: Run { directory: "tests/packages", files: Files::Only(&["test_refreshes.py"]), ..DEFAULT },
+
+    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox"]
     round_trips: Run { directory: "tests/packages", files: Files::Only(&["test_round_trips.py"]), ..DEFAULT },
 
     #[ignore = "needs the SDKs, Node.js"]

@@ -41,7 +41,7 @@ pub(crate) enum QueryCommand {
     /// before its recipients can read it.
     ///
     /// If the query has already been run with the same parameters, the command shows that run and charges
-    /// nothing. After a table has been refreshed, pass --again for a new answer.
+    /// nothing. If a table has been refreshed since, it exits with 5 unless you pass --again for a new answer.
     ///
     /// With --wait, the command prints the answer once you can read it. It exits with 6 if --timeout passes
     /// first.

@@ -44,22 +44,27 @@ pub(crate) async fn propose(
     let name = args.name()?;
     let id = format!("{contract}.{name}");
     // A new query could never run under a replaced contract. This failure moves the command to the later version.
-    if let Some(versions) = context.versions(session).await
-        && versions.latest_voted() != contract.as_str()
-        && tasks::if_found(session.user_document(&id).await)?.is_none()
-    {
+    let is_replaced =
+        context.versions(session).await.is_some_and(|versions| versions.latest_voted() != contract.as_str());
+    if is_replaced && tasks::if_found(session.user_document(&id).await)?.is_none() {
         bail!("{contract} has been replaced");
     }
     let checked = CheckedQuery::new(args, "propose", session, context).await?;
     let people = session.people().await?;
     let taken = || {
         TaskError::Conflict(format!(
-            "nothing was proposed: the document {id} exists with other content. Choose another name with --name"
+            "nothing was proposed: the document {id} exists with other content. Only an approved query can get a \
+             new version, so choose another name with --name"
         ))
     };
-    let new =
-        NewQuery::with_id(session, session.me(), contract, &id, checked.analysis.clone(), checked.sql.clone()).await?;
+    let (analysis, sql) = (checked.analysis.clone(), checked.sql.clone());
+    let new = Box::pin(NewQuery::with_name(session, session.me(), (contract, &name), analysis, sql)).await?;
     let new = new.ok_or_else(taken)?;
+    if is_replaced && !new.was_proposed() {
+        bail!("{contract} has been replaced");
+    }
+    let id = &new.id;
+    let version = id.strip_prefix(&format!("{contract}.")).unwrap_or(id);
     let done = if new.was_proposed() {
         format!("nothing was proposed, because {id} is identical")
     } else {
@@ -78,7 +83,7 @@ pub(crate) async fn propose(
     let state = if is_accepted { ContractState::Accepted } else { ContractState::Proposed };
     let next = match state {
         ContractState::Accepted => run,
-        _ => format!("each approver reads the query and decides: cgs review {contract} {name}\nthen: {run}"),
+        _ => format!("each approver reads the query and decides: cgs review {contract} {version}\nthen: {run}"),
     };
     let mut value = checked.to_json();
     files::extend(&mut value, "", json!({"id": id, "state": state, "isNew": !new.was_proposed()}));

@@ -17,7 +17,10 @@ use tasks::{
     files::extend,
     jobs::{Catalogue, is_job, is_run},
     parameters::split_assignment,
-    queries::run::{BudgetCharge, RunPlan, budget_charges, values_from_text, withdrawn_tables},
+    queries::{
+        run::{BudgetCharge, RunPlan, budget_charges, values_from_text, withdrawn_tables},
+        versions::newest_later,
+    },
     results::ResultVerdict,
 };
 
@@ -147,8 +150,17 @@ pub(crate) async fn ask(args: &AskArgs, session: &Session, context: &Context) ->
              table, these answers stay closed"
         )
     }));
-    let plan = RunPlan::new(session, contract, &document.id, values, None).await?;
+    let plan = Box::pin(RunPlan::new(session, contract, &document.id, values, None)).await?;
     let (question, is_new) = match &plan.earlier {
+        Some(earlier) if !args.again && !plan.refreshed.is_empty() => {
+            plan.check_current()?;
+            let open = context.command(&format!("result open {} {}", shell_word(contract), shell_word(&earlier.id)));
+            return Err(TaskError::Conflict(format!(
+                "nothing was charged. There is newer data for {} than the last answer read. For a new answer, pass \
+                 --again. To read the old one, run: {open}",
+                tasks::format_list(&plan.refreshed)
+            )));
+        }
         Some(earlier) if !args.again => (earlier.clone(), false),
         _ => (plan.apply(session).await?, true),
     };
@@ -182,10 +194,15 @@ async fn contract_of_last_run(args: &AskArgs, session: &Session, context: &Conte
     Ok(args.contract.clone())
 }
 
-/// Fetches the user document that defines an analysis. The contract prefix in `named` is optional.
+/// Fetches the user document that defines an analysis. A name selects the newest approved version, and a full ID
+/// exactly that document.
 pub(crate) async fn fetch_query(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
     let is_unknown = |why: &ClientError| matches!(why, ClientError::Refused { status: 404, .. });
-    let found = match session.user_document(named).await {
+    let (exact, later) = tokio::join!(session.user_document(named), Box::pin(newest_later(session, contract, named)));
+    if let Some(later) = later? {
+        return Ok(later);
+    }
+    let found = match exact {
         Err(why) if is_unknown(&why) => {
             let found = session.user_document(&format!("{contract}.{named}")).await;
             // If the ID exists neither with nor without the contract prefix, report the error for the ID that the user
@@ -268,8 +285,8 @@ fn format_submission(question: &RunStatus, analysis: &UserDocument, is_new: bool
         format!("submitted query {id}: {asked}")
     } else {
         format!(
-            "query {id} was already submitted (state: {state:?}): {asked}\nNothing was charged. The answer does not \
-             reflect later updates to the tables. Use --again to request a new answer"
+            "query {id} was already submitted (state: {state:?}): {asked}\nNothing was charged. Use --again to \
+             request a new answer"
         )
     };
     for BudgetCharge { budget, amount, left, unit } in charge.iter().filter(|_| is_new) {

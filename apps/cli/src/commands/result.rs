@@ -53,7 +53,9 @@ pub(crate) enum ResultCommand {
     Show(ShowArgs),
     /// Decrypt an approved result, or print an approved answer or a run's output
     ///
-    /// The name of a job or a query selects its newest approved result, in any version of the contract.
+    /// The name of a job or a query selects its newest run, in any version of the contract. If that has no
+    /// approved result, the command fails and lists the earlier results. It exits with 13 after showing the
+    /// output of a run that has not succeeded.
     ///
     ///   cgs result open study train
     ///   cgs result open trial adapter.bin adapter.bin.enc --to adapter.bin
@@ -127,7 +129,7 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
                 print(contract, &find(contract, result, session).await?, session, context).await
             }
             ResultCommand::Open(args) => {
-                let (contract, result) = lookup::find_approved(&args.contract, &args.result, session, context).await?;
+                let (contract, result) = lookup::find_newest(&args.contract, &args.result, session, context).await?;
                 let mut args = args.clone();
                 args.contract = contract;
                 if result.state == ResultState::Pending

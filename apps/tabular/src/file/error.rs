@@ -114,7 +114,7 @@ pub enum FileError {
     /// The file lacks a column that the description lists.
     #[error(
         "the file has no column {missing:?}. {}. If the column has another name in the file, set \"from\" in the table \
-         description to that name",
+         description to that name. Otherwise, remove it from the description",
         describe_header(.found)
     )]
     MissingColumn {

@@ -131,6 +131,13 @@ impl ColumnChoice {
         self
     }
 
+    /// Returns whether the choice is `removed`, and nothing else.
+    pub fn is_removal(&self) -> bool {
+        let mut others = self.clone();
+        others.remove(Flag::Removed);
+        self.has(Flag::Removed) && others.is_empty()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

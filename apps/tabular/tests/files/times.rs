@@ -147,6 +147,5 @@ fn times_and_open_periods_can_be_added_later() {
             }
         }
         assert!(!older.file_schema().contains("time") && !older.file_schema().contains("openEnded"));
-        assert!(newer.check_wider_than(&older).is_ok() && older.check_wider_than(&newer).is_err());
     }
 }

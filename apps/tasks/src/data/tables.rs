@@ -1,5 +1,5 @@
 //! Signs and withdraws table descriptions. A data owner describes a table in a document that only that owner approves,
-//! and whose text can never change afterwards. A wider version of the description is another document.
+//! and whose text can never change afterwards. A later version of the description is another document.
 
 pub(crate) mod ballots;
 mod carry_over;
@@ -37,8 +37,8 @@ pub fn is_withdrawn(consent: &Consent) -> bool {
 
 /// Allows clean rooms to use a previously withdrawn table again, in all its versions.
 pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Result<()> {
-    let wider = PublishedTable::read(service, contract, name).await?.map(|table| table.wider);
-    let mut documents: Vec<String> = wider.into_iter().flatten().map(|version| version.document).collect();
+    let later = PublishedTable::read(service, contract, name).await?.map(|table| table.later);
+    let mut documents: Vec<String> = later.into_iter().flatten().map(|version| version.document).collect();
     documents.push(document(contract, name));
     for document in documents {
         service.set_document_option(contract, &document, EXECUTION_OPTION, Switch::Enabled).await?;

@@ -215,6 +215,7 @@ impl RunAnswer {
                 entry.path, entry.size
             )
         }));
+        notes.extend(crate::format::describe_input_dates(&output.record.input_dates));
         notes
     }
 

@@ -142,8 +142,11 @@ pub fn explain_start_failure(code: &str) -> String {
         }
         "TableNotAccepted" => "The analysis uses a table whose owner has not published a table description.",
         "AnalysisNotUnderstood" => {
-            "The clean room could not parse the analysis, or its language is no longer supported. Propose the query \
-             again."
+            "The clean room could not parse the analysis, or no longer supports its language or one of its \
+             comparisons. Propose the query again."
+        }
+        protocol::codes::INPUT_REPLACED => {
+            "An owner has changed a table's description in a way that affects the query. Propose the query again."
         }
         "BudgetNotCharged" => {
             "The analysis does not charge the privacy budget of every table that it reads. Create and approve an \

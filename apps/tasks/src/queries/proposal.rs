@@ -1,8 +1,9 @@
 //! Stores a new analysis and proposes it to the owners of the budgets that it charges.
 
 use client::{Approver, ContractState, ProposalState, Service, UserBallot, UserDocument, UserDraft};
+use protocol::table_documents::{MAX_VERSIONS, document_id};
 
-use super::{QueryDefinition, SqlSource};
+use super::{QueryDefinition, SqlSource, versions};
 use crate::{
     data::tables::find_document,
     voting::decisions::{DocumentBallot, SignError},
@@ -23,6 +24,26 @@ pub struct NewQuery {
 }
 
 impl NewQuery {
+    /// Like [`Self::with_id`], for the newest version of the query `name`, or for the next if that is approved and differs.
+    pub async fn with_name(
+        service: &Service,
+        me: Option<&str>,
+        (contract, name): (&str, &str),
+        analysis: QueryDefinition,
+        sql: Option<SqlSource>,
+    ) -> client::Result<Option<Self>> {
+        let newest = versions::later_numbers(service, contract, name).await?.pop().unwrap_or(1);
+        let id = document_id(contract, name, newest);
+        let same = Self::with_id(service, me, contract, &id, analysis.clone(), sql.clone()).await?;
+        if same.is_some()
+            || newest == MAX_VERSIONS
+            || !versions::is_approved(&service.user_document(&id).await?, contract)
+        {
+            return Ok(same);
+        }
+        Self::with_id(service, me, contract, &document_id(contract, name, newest + 1), analysis, sql).await
+    }
+
     /// Prepares an analysis for the document `id`. Returns `None` if that document has other content, unless it is a
     /// rejected proposal of the member `me`.
     pub async fn with_id(

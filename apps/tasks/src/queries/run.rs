@@ -2,15 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use client::{RunStatus, Service, UserDocument};
-use protocol::JsonFields as _;
+use client::{ChangeKind, ClientError, LogFilter, RunStatus, Service, UserDocument};
+use protocol::{JsonFields as _, SecretId, terms::Moment};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 
 use crate::{
-    data::tables::is_withdrawn,
-    queries::answers::{QueryText, tables_of_query},
+    batches::fetch_all,
+    data::tables::{self, PublishedTable, data_name, is_withdrawn},
+    queries::{
+        QueryDefinition,
+        answers::{QueryText, tables_of_query},
+        outdated,
+    },
 };
 
 /// Maximum number of characters of the query's name to use as a run ID's prefix.
@@ -27,6 +32,10 @@ pub struct RunPlan {
     id: String,
     /// The latest run with the same values that is answered or still open. The caller must decide whether to pay again.
     pub earlier: Option<RunStatus>,
+    /// The tables that their owners have provided again since that run read them.
+    pub refreshed: Vec<String>,
+    /// The changes to the tables' descriptions that stop the query.
+    changes: Vec<String>,
 }
 
 /// What an answer costs in one budget.
@@ -61,18 +70,101 @@ impl RunPlan {
                 unused_id(&derive_id(document, &values), is_used).await?
             }
         };
-        let earlier = service.last_identical_run(contract, document, &values).await?;
+        let (earlier, stored) =
+            tokio::try_join!(service.last_identical_run(contract, document, &values), service.user_document(document))?;
         let earlier = earlier.filter(|earlier| earlier.id != id);
-        Ok(Self { contract: contract.to_owned(), document: document.to_owned(), values, id, earlier })
+        let (mut refreshed, mut changes) = (Vec::new(), Vec::new());
+        if let Some(analysis) = QueryDefinition::from_document(&stored.data) {
+            let tables = Box::pin(read_tables(service, contract, &analysis, &values)).await?;
+            changes = Box::pin(outdated::changes(&analysis, &tables, &values)).await;
+            if let Some(earlier) = &earlier {
+                refreshed = Box::pin(refreshed_since(service, contract, earlier, &tables)).await?;
+            }
+        }
+        Ok(Self {
+            contract: contract.to_owned(),
+            document: document.to_owned(),
+            values,
+            id,
+            earlier,
+            refreshed,
+            changes,
+        })
+    }
+
+    /// Refuses a query that a clean room would fail as outdated.
+    pub fn check_current(&self) -> client::Result<()> {
+        if self.changes.is_empty() {
+            return Ok(());
+        }
+        let changes = crate::format_list(&self.changes);
+        let message = format!("The query no longer fits its tables, because {changes}. Propose it again.");
+        Err(ClientError::Refused { status: 409, code: "QueryOutdated".into(), message })
     }
 
     /// Signs and submits the request. Repeating the call starts no second run.
     ///
     /// # Errors
-    /// See [`Service::ask`].
+    /// See [`Self::check_current`] and [`Service::ask`].
     pub async fn apply(&self, service: &Service) -> client::Result<RunStatus> {
+        self.check_current()?;
         service.ask(&self.contract, &self.id, &self.document, &self.values).await
     }
+}
+
+/// Returns the tables that a run with these values can read.
+async fn read_tables(
+    service: &Service,
+    contract: &str,
+    analysis: &QueryDefinition,
+    values: &Map<String, Value>,
+) -> client::Result<Vec<PublishedTable>> {
+    let mut names = analysis.source().tables_of_run(values);
+    names.retain(|name| tabular::is_name(name));
+    let ids: Vec<String> = names.iter().map(|name| tables::document(contract, name)).collect();
+    let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+    let existing = service.existing_user_documents(&ids).await?;
+    names.retain(|name| existing.contains(&tables::document(contract, name)));
+    let reads: Vec<_> = names.into_iter().map(|name| PublishedTable::read(service, contract, name)).collect();
+    Ok(fetch_all(reads).await?.into_iter().flatten().collect())
+}
+
+/// Returns the names of the tables whose keys were stored after `run` had begun, under `contract` or a replacement.
+async fn refreshed_since(
+    service: &Service,
+    contract: &str,
+    run: &RunStatus,
+    tables: &[PublishedTable],
+) -> client::Result<Vec<String>> {
+    let Some(Moment(begun)) = run.begun.clone().and_then(|begun| Moment::try_from(begun).ok()) else {
+        return Ok(Vec::new());
+    };
+    let key = |table: &PublishedTable| SecretId::new(&table.owner, data_name(&table.first.table)).to_string();
+    let keys: Vec<String> = tables.iter().map(key).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    let (mut versions, mut stored) = (Vec::new(), Vec::new());
+    let mut next = Some(contract.to_owned());
+    // A custom constitution could accept a cycle.
+    while let Some(version) = next.filter(|version| !versions.contains(version)) {
+        let secrets = ChangeKind::Secrets(version.clone());
+        let (changes, terms) = tokio::try_join!(service.changes_to(&secrets, &keys), service.contract_terms(&version))?;
+        for change in changes {
+            let is_later = match (change.time, change.transaction_id.parse::<client::TxId>()) {
+                // Times are in seconds, so the log breaks a tie.
+                (Some(time), Ok(transaction)) if time == begun => {
+                    let before = LogFilter::of_contract(contract).since(begun).up_to(transaction.seqno);
+                    let entries = service.log(&before)?.all().await?;
+                    let mut steps = entries.iter().filter(|entry| entry.kind == "question");
+                    steps.any(|step| step.subject.as_ref() == Some(&run.id) && step.text.as_deref() == Some("begun"))
+                }
+                (time, _) => time.is_none_or(|time| time > begun),
+            };
+            stored.extend(is_later.then_some(change.id));
+        }
+        next = terms.replaced_by;
+        versions.push(version);
+    }
+    Ok(tables.iter().filter(|table| stored.contains(&key(table))).map(|table| table.name.clone()).collect())
 }
 
 /// Returns a random ID for a run of the query in `document`.

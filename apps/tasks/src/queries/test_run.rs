@@ -85,6 +85,11 @@ impl QueryDryRun {
         run(&cached_or_find(&self.for_accuracy, any_python)?, "accuracy", request, ACCURACY_TIMEOUT)
     }
 
+    /// Asks the engine which changes to their tables stop some queries. This call blocks.
+    pub(super) fn outdated(&self, request: &Value) -> Result<Value, QueryDryRunError> {
+        run(&cached_or_find(&self.for_accuracy, any_python)?, "outdated", request, TEST_RUN_TIMEOUT)
+    }
+
     /// Sends a request from [`crate::queries::SqlQuery::request`] to the translator. This call blocks.
     ///
     /// # Errors

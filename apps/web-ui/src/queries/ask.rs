@@ -75,6 +75,8 @@ struct AskPage<'a> {
     fits: bool,
     /// The URL and asker of a previous question with the same parameter values.
     before: Option<(String, String)>,
+    /// The tables that have been provided again since that question read them.
+    refreshed: String,
     /// ID of a previous question with the same analysis and values. The form submits it to confirm that the user has
     /// seen that question and wants to ask again.
     again: String,
@@ -186,6 +188,7 @@ impl<'a> AskPage<'a> {
             askers: askers.map(|ids| visit.list_members(ids)),
             fits: left != Some(0),
             before: None,
+            refreshed: String::new(),
             again: String::new(),
             problem: None,
             stopped: replaced.or_else(|| describe_withdrawn_consent(visit, &all, &consent)),
@@ -258,6 +261,7 @@ pub(super) async fn ask(
             if let Some(before) = plan.earlier.as_ref().filter(|before| fields.value("again") != before.id) {
                 let asked = AskPage {
                     before: Some((query_run_url(&contract, &before.id), visit.names.of(&before.by).to_owned())),
+                    refreshed: tasks::format_list(&plan.refreshed),
                     again: before.id.clone(),
                     ..AskPage::new(&visit, &contract, &approved, &given).await?
                 };

@@ -73,15 +73,16 @@ async fn export(context: &PartContext, contract: &str, id: &str, format: ExportF
         return Ok(redirect_to(&result_url(contract, id)));
     };
     let description = result.description.as_ref();
+    let view = SqlView::for_answer(context, contract, id, result_url(contract, id)).await?;
     let provenance = Provenance {
+        sql: view.as_ref().and_then(SqlView::sql),
         title: &question.title,
         question: &format!("{}. {}", question.sentence.plain(), question.asked),
         trusted_host: description.and_then(|description| description.trusted_host.as_deref()),
         is_released: result.state == client::ResultState::Approved,
     };
     let (content, suffix) = if is_plain {
-        let view = SqlView::for_answer(context, contract, id, result_url(contract, id)).await?;
-        (answer.export_plain(format, provenance, view.as_ref().and_then(SqlView::sql)), "-plain")
+        (answer.export_plain(format, provenance), "-plain")
     } else {
         (answer.export(format, provenance), "")
     };

@@ -388,6 +388,12 @@ pub(super) async fn sign_for(
     let _one = files.changing.lock().await;
     let name = described.fields.name.clone();
     let read_at = visit.service().precondition(&contract).await?;
+    let published = tasks::data::table::own_table(&contract, &name, visit.service()).await?;
+    if published.is_some_and(|published| published.newest().table != table) {
+        let why =
+            "A table with this name already exists. Change its description on its own page, or choose another name.";
+        return again(why.into()).await;
+    }
     if let Err(why) = Publication::plan(&contract, &name, &table, false, visit.service()).await? {
         return again(format!("{why} Choose a different name for the table.")).await;
     }

@@ -10,7 +10,10 @@ use axum::{
 use client::Precondition;
 use futures_util::future::join;
 use tabular::Table;
-use tasks::data::{provide::Destination, table::Publication};
+use tasks::{
+    data::{provide::Destination, table::Publication},
+    queries::outdated::stopped_by,
+};
 
 use super::{
     LoadedTable, delivery,
@@ -54,6 +57,8 @@ struct WiderPage<'a> {
     risks: askama::filters::Safe<String>,
     /// Preview of the description that the fields specify, or a validation error.
     described: Result<DescriptionPreview, String>,
+    /// A sentence for each query that the description would stop.
+    stopped: Vec<String>,
     problem: Option<Problem>,
 }
 
@@ -167,10 +172,13 @@ impl<'a> WiderDraft<'a> {
     }
 
     async fn page(&self, problem: Option<Problem>) -> Result {
+        let mut stopped = Vec::new();
         let described = match self.fields.table() {
-            Ok(table) => dry_run_conversion(&self.file, &table)
-                .await?
-                .map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report)),
+            Ok(table) => {
+                stopped = Box::pin(stopped_by(self.visit.service(), self.contract, &self.fields.name, &table)).await?;
+                let report = dry_run_conversion(&self.file, &table).await?;
+                report.map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report))
+            }
             Err(why) => Err(why),
         };
         let page = WiderPage {
@@ -184,6 +192,7 @@ impl<'a> WiderDraft<'a> {
             host: &self.host,
             risks: crate::risks::deposit_notice(self.visit, self.contract).await?,
             described,
+            stopped,
             problem,
         };
         Ok(approval_page(&page))

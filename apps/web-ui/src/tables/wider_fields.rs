@@ -19,7 +19,8 @@ pub(super) struct WiderColumn {
     pub(super) name: String,
     /// Whether the current description lacks the column.
     pub(super) is_new: bool,
-    /// A new column is included only if the owner selects it, because the owner may have left it out on purpose.
+    /// A new column is included only if the owner selects it, because the owner may have left it out on purpose. A known
+    /// column is included unless the owner removes it.
     pub(super) is_included: bool,
     pub(super) column: Column,
     pub(super) values: FieldValues,
@@ -80,7 +81,8 @@ impl WiderFields {
                     *open_ended = field("open").is_some();
                 }
             }
-            WiderColumn { offers, is_included: !is_new || field("add").is_some(), name, is_new, column, values }
+            let is_included = if is_new { field("add").is_some() } else { field("remove").is_none() };
+            WiderColumn { offers, is_included, name, is_new, column, values }
         });
         Self { name: name.to_owned(), columns: columns.collect(), current: current.clone() }
     }
@@ -88,18 +90,19 @@ impl WiderFields {
     /// Returns the description that the fields specify.
     ///
     /// # Errors
-    /// Returns a user-facing message if the description is invalid or not wider.
+    /// Returns a user-facing message if the description is invalid or unchanged.
     pub(super) fn table(&self) -> Result<Table, String> {
         let mut table = self.current.clone();
+        for column in self.columns.iter().filter(|column| !column.is_included && !column.is_new) {
+            table.remove_column(&column.name);
+        }
         for column in self.columns.iter().filter(|column| column.is_included) {
             table.columns.insert(column.name.clone(), column.typed()?);
         }
         let in_form = |field: &str| field.trim_start_matches("table.").replacen("columns.", "The column ", 1);
         table.check().map_err(|why| format!("{}: {}.", in_form(&why.field), why.why))?;
-        let checked = table.check_wider_than(&self.current);
-        checked.map_err(|why| format!("{} {}.", in_form(&why.field), why.why))?;
         if table == self.current {
-            let why = "The description has not changed. Add a value, extend a range or select a new column. To keep \
+            let why = "The description has not changed. Add a value, extend a range, or add or remove a column. To keep \
                  the description, replace the file on the table's page instead.";
             return Err(why.into());
         }
@@ -177,10 +180,7 @@ mod tests {
             described(&[("most-years", "120"), ("add-ward", "yes"), ("choices-ward", "heart\r\n lungs\r\n")]),
             Ok(table(&json!({"years": years(120), "ward": {"type": "text", "choices": ["heart", "lungs"]}})))
         );
-        assert_eq!(
-            described(&[("most-years", "99")]).unwrap_err(),
-            "The column years must include the range 0 to 100."
-        );
+        assert_eq!(described(&[("remove-years", "yes")]), Ok(table(&json!({}))));
         assert!(described(&[("most-years", "100")]).unwrap_err().contains("has not changed"));
     }
 }

@@ -70,8 +70,9 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     describe(&["heart"]);
     assert_eq!(me.run_json(publish)["document"], "study.patients");
 
-    describe(&["lungs"]);
-    assert!(me.run_line(publish).expect_exit(1).contains("must still list \"heart\""));
+    let described = fs::read_to_string(me.directory.join("patients.json")).unwrap();
+    fs::write(me.directory.join("patients.json"), described.replace("\"one\"", "\"several\"")).unwrap();
+    assert!(me.run_line(publish).expect_exit(1).contains("must still allow one row"));
     describe(&["heart", "lungs"]);
     // A contract with the table's ID must not reserve the IDs of the table's versions.
     let namesake = format!("contract create study.patients --file text.json --party {id} --budget other:1");

@@ -4,8 +4,9 @@ use std::{io, sync::Arc};
 
 use crypto::{
     age::{AgeError, Decryptor, Identity, Parts},
-    dataset::{DataVersion, VersionedFile},
+    dataset::{DataLabel, DataVersion, VersionedFile},
 };
+use protocol::terms::Moment;
 
 use super::{
     chunk_cache::FileChunks,
@@ -26,6 +27,13 @@ pub(super) struct CheckedFile {
 pub(crate) struct SeekableFile {
     pub(super) checked: CheckedFile,
     pub(super) header: Parts,
+    pub(super) date: Option<Moment>,
+}
+
+/// Returns when the owner encrypted a file, if its label says so.
+pub(super) fn date_of(content: &Content) -> Option<Moment> {
+    let label = DataLabel::from_bytes(content.label()?)?;
+    Some(Moment(i64::try_from(label.number / 1000).ok()?))
 }
 
 impl CheckedFile {
@@ -41,7 +49,8 @@ impl CheckedFile {
     /// Keeps the header of `content`, which [`Self::decrypt`] has returned for a file of `length` bytes.
     pub(super) fn into_seekable(self, content: &Content, length: u64) -> io::Result<SeekableFile> {
         // There is no header if no complete encrypted file could have this length.
-        Ok(SeekableFile { header: content.parts(length).ok_or(AgeError::Truncated)?, checked: self })
+        let header = content.parts(length).ok_or(AgeError::Truncated)?;
+        Ok(SeekableFile { header, date: date_of(content), checked: self })
     }
 
     fn open(&self, end: Option<u64>) -> io::Result<Box<dyn ReadSeek>> {

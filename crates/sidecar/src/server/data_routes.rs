@@ -37,6 +37,9 @@ const VERSION_HEADER: header::HeaderName = header::HeaderName::from_static("x-cg
 /// The response header with the number of files in the archive of a data set with parts.
 const PARTS_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-parts");
 
+/// The response header with the time at which the owner encrypted the file.
+const DATE_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-date");
+
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
     let data =
         DataRoutesState { places: Arc::new(places), streams: Limiter::new(STREAMS), kept: OpenFileCache::default() };
@@ -232,7 +235,7 @@ async fn range_response(opened: data::OpenedFile, asked: Option<RequestedRange>,
 async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: Permit) -> Reply {
     let length = data.length();
     let tag = data.opened().map(data::OpenedFile::tag);
-    let version = data.version();
+    let (version, date) = (data.version(), data.date);
     let parts = data.opened().and_then(|opened| Some(opened.parts()?.count()));
     let name = data.name().to_owned();
     let mut left = part.map_or(u64::MAX, |(start, end)| end - start);
@@ -267,6 +270,9 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
         ([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(pieces)).into_response();
     if let Some(version) = version {
         insert_header(&mut response, VERSION_HEADER, &version);
+    }
+    if let Some(date) = date {
+        insert_header(&mut response, DATE_HEADER, &date.to_string());
     }
     if let Some(parts) = parts {
         insert_header(&mut response, PARTS_HEADER, &parts.to_string());

@@ -3,7 +3,7 @@
 `tables` reads the owners' descriptions, and `database` stores the rows. `people_3` parses the query language,
 computes the aggregates and adds the noise, and `approved` joins an analysis with its charge. `room` takes the queries
 from the sidecar, `try_out` runs an analysis on synthetic rows, and `accuracy` reports its margins of error before it
-is approved.
+is approved. `changes` finds the analyses that a table's new description stops.
 
 Invariants:
 

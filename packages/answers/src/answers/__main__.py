@@ -14,11 +14,12 @@ from typing import Any
 
 from . import __version__
 from .accuracy import accuracy_of
+from .changes import outdated_queries
 from .tables import TableRefusedError
 from .words import printable
 
 ACCURACY_MEMORY = 512 << 20
-"""Memory limit of `accuracy` in bytes. The web UI runs that command on other members' analyses without being asked."""
+"""Memory limit of `accuracy` and `outdated` in bytes. They run on other members' analyses without being asked."""
 
 FORM = '{"tables": {"NAME": {...}}, "analysis": {...}, "parameters": {...}}'
 TRY = f"""Run an analysis on synthetic data.
@@ -63,17 +64,18 @@ def main() -> int:
     commands.add_parser(
         "accuracy", help="print the margins of error for an analysis", description=ACCURACY, formatter_class=form
     )
+    commands.add_parser("outdated", help="list the changes to tables that stop approved analyses")
     options = parser.parse_args()
     if options.command == "try":
         # Only this command and the room need DuckDB.
         from .try_out import answer_to  # noqa: PLC0415
 
         return respond(answer_to)
-    if options.command == "accuracy":
+    if options.command:
         # The system refuses this if it has a lower limit already, or does not support one.
         with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_DATA, (ACCURACY_MEMORY, ACCURACY_MEMORY))
-        return respond(accuracy_of)
+        return respond(accuracy_of if options.command == "accuracy" else outdated_queries)
     return run_room()
 
 

@@ -14,7 +14,8 @@ from cgs import CleanRoom, NotFound, Refused
 from cgs.waiting import document_consent
 
 from .approved import Approved, BudgetError
-from .tables import Integers, Table, TableRefusedError
+from .changes import changes, for_latest_files, with_settings_of
+from .tables import Table, TableRefusedError
 from .words import RefusedError
 
 if TYPE_CHECKING:
@@ -40,6 +41,8 @@ class Described:
     table: Table
     data: str
     """The data as `CleanRoom.open` takes them, by the id of the owner."""
+    latest: Table
+    """The description that the owner's file follows."""
 
     @property
     def owner(self) -> str:
@@ -50,7 +53,7 @@ class Described:
 class AcceptedTables(Mapping[str, Table]):
     """The tables of a contract by their names, each read when it is first asked for.
 
-    A table has its first description, unless `pin` selects a wider version. Raises `RefusalError` for a description
+    A table has its first description, unless `pin` selects a later version. Raises `RefusalError` for a description
     that the owner of the data has not accepted.
     """
 
@@ -99,23 +102,24 @@ class AcceptedTables(Mapping[str, Table]):
         pin = self._pins.get(name)
         is_first = pin is None or pin == digest(description_in(document))
         pinned = first if is_first else self._pinned(first, id, later)
-        table = pinned.table
+        latest = first.table
         for one in later.values():
             with suppress(TableRefusedError):
-                table = clamped_within(table, Table.of(name, description_in(one)))
-        return replace(pinned, table=table)
+                if can_follow(version := Table.of(name, description_in(one)), latest):
+                    latest = version
+        return replace(pinned, table=with_settings_of(pinned.table, latest), latest=latest)
 
     def _pinned(self, first: Described, id: str, later: Mapping[str, dict[str, Any]]) -> Described:
         """Returns the later version of a table that the analysis pins."""
         name = first.table.name
-        for wider_id, wider_document in later.items():
-            if digest(description_in(wider_document)) != self._pins[name]:
+        for later_id, document in later.items():
+            if digest(description_in(document)) != self._pins[name]:
                 continue
-            require_consent(self._room, wider_id)
-            wider = self._checked(name, wider_id, wider_document)
-            if identity(wider.table) != identity(first.table):
-                raise RefusalError("TableNotAccepted", f"{wider_id} changes the data, budget or person column of {id}")
-            return wider
+            require_consent(self._room, later_id)
+            version = self._checked(name, later_id, document)
+            if identity(version.table) != identity(first.table):
+                raise RefusalError("TableNotAccepted", f"{later_id} changes the data, budget or person column of {id}")
+            return version
         raise RefusalError("TableNotAccepted", f"no accepted version of {id} has the digest that the analysis pins")
 
     def _later_versions(self, first_id: str) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -142,7 +146,7 @@ class AcceptedTables(Mapping[str, Table]):
         owner = self._member(party)
         if owner not in members_who_accepted(document):
             raise RefusalError("TableNotAccepted", f"{party} has not accepted {id}, which describes its data")
-        return Described(table, f"{owner}_{data}")
+        return Described(table, f"{owner}_{data}", table)
 
     def _member(self, party: str) -> str:
         """Returns the id of the only member with a name. An id is a name, too."""
@@ -152,24 +156,6 @@ class AcceptedTables(Mapping[str, Table]):
         if len(found) != 1:
             raise RefusalError("TableNotAccepted", f"expected one member named {party}, but found {len(found)}")
         return found[0]
-
-
-def clamped_within(table: Table, version: Table) -> Table:
-    """Returns `table` with `clamp` on each numeric column for which another version allows a wider range.
-
-    The file can then contain larger numbers. As missing values they would vanish from a total without a trace, whereas
-    every answer lists the bounds of its clamped columns. Answers also list the settings of the last such version.
-    """
-    columns = dict(table.columns)
-    for name, column in table.columns.items():
-        if (other := version.columns.get(name)) is None:
-            continue
-        if isinstance(column, Integers) and isinstance(other, Integers):
-            is_wider = other.least < column.least or other.most > column.most
-            if is_wider and not column.is_clamped:
-                columns[name] = replace(column, is_clamped=True, is_widened=True)
-        columns[name] = replace(columns[name], descriptions=(*column.descriptions[:1], *other.descriptions))
-    return replace(table, columns=columns)
 
 
 def agreed(room: CleanRoom, question: Question, tables: AcceptedTables) -> Approved:
@@ -186,7 +172,10 @@ def agreed(room: CleanRoom, question: Question, tables: AcceptedTables) -> Appro
     for name in approved.plan.tables:
         if tables.owner(name) not in agreeing:
             raise RefusalError("ConsentMissing", f"the owner of {name} has not accepted the analysis")
-    return approved
+    latest = {name: tables.described(name).latest for name in approved.plan.tables}
+    if found := changes(approved.plan, latest):
+        raise RefusalError("InputReplaced", ", ".join(found))
+    return replace(approved, plan=for_latest_files(approved.plan, latest))
 
 
 def accepted(room: CleanRoom, id: str, code: str) -> dict[str, Any]:
@@ -227,6 +216,12 @@ def digest(description: object) -> str:
 def identity(table: Table) -> object:
     """Returns what all versions of a table must share, because it decides whose budget protects which people."""
     return table.data, table.budget, table.person, table.person_kind, table.matching
+
+
+def can_follow(version: Table, previous: Table) -> bool:
+    """Returns whether a description can be a table's next version, as clients do (`Table::check_follows`)."""
+    is_same = identity(version) == identity(previous) and version.has_several == previous.has_several
+    return is_same and version.most_rows >= previous.most_rows
 
 
 def members_who_accepted(document: Mapping[str, Any]) -> set[str]:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from .figures import encoded
 from .people_3.answer import MOST_BYTES, NONCE_BYTES, PADDING_BYTES, GaussianMechanism
 from .people_3.language import parse
+from .people_3.losses import check_zones
 from .people_3.noise import TooWideError
 from .people_3.plan import LANGUAGE
 from .people_3.work import work_factor
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 LEAST_BYTES = 1000
 """The length to which short answers are padded, which leaves room for the message of a failure."""
+DATES = "inputDates"
+LONGEST_DATE = "2027-06-30T00:00:00Z"
 
 
 class BudgetError(RefusedError):
@@ -43,6 +46,7 @@ class Approved:
         """Reads the field `analysis` of a document. Raises `RefusedError`."""
         check_language(analysis)
         plan = parse(analysis["text"], parameters, tables)
+        check_zones(plan, analysis["text"])
         budgets = frozenset(tables[name].budget for name in plan.tables)
         try:
             mechanism = GaussianMechanism(plan, charge(analysis, budgets), analysis.get("smallestGroup") or 1)
@@ -59,7 +63,18 @@ class Approved:
     @property
     def length(self) -> int:
         """The length of every answer in bytes."""
-        return max(self.mechanism.longest + PADDING_BYTES, LEAST_BYTES)
+        return max(self.mechanism.longest + PADDING_BYTES + self._date_bytes, LEAST_BYTES)
+
+    @property
+    def _date_bytes(self) -> int:
+        """The space for the tables' dates, or 0 in an answer that is too close to its size limit."""
+        needed = len(encoded({DATES: dict.fromkeys(self.plan.tables, LONGEST_DATE)}))
+        return needed if self.mechanism.longest + PADDING_BYTES + needed <= MOST_BYTES else 0
+
+    def dated(self, content: dict[str, Any], dates: Mapping[str, str | None]) -> dict[str, Any]:
+        """Adds to an answer when each table's file was encrypted, where that is known."""
+        known = {name: date for name, date in dates.items() if date and len(date) <= len(LONGEST_DATE)}
+        return content | {DATES: known} if known and self._date_bytes else content
 
     @property
     def work(self) -> int:

@@ -135,7 +135,7 @@ class Room:
         except BudgetError as why:
             raise RefusalError("BudgetNotCharged", why.text) from None
         described = [accepted.described(name) for name in approved.plan.tables]
-        tables = [one.table for one in described]
+        tables = list(approved.plan.described.values())
         with ExitStack() as files:
             opened = [files.enter_context(self._open(one)) for one in described]
             pairs = zip(tables, opened, strict=True)
@@ -158,7 +158,8 @@ class Room:
                 self._forget_others(tables)
             for table, data in zip(tables, opened, strict=True):
                 self._load(table, data, needs_sha256(tables))
-            return approved.mechanism.private_answer(exact(self._rows, approved.plan))
+            answer = approved.mechanism.private_answer(exact(self._rows, approved.plan))
+            return approved.dated(answer, {table.name: data.date for table, data in zip(tables, opened, strict=True)})
         except Refused as why:
             # These refusals can end, and the question is paid for. None of them depends on the rows.
             if is_obstacle(why) or is_outage(why) or isinstance(why, ConsentMissing):

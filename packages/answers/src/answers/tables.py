@@ -96,8 +96,6 @@ class Integers(DescribedColumn):
     is_clamped: bool = False
     """Whether a value outside the range counts as the nearest bound. Otherwise it is a missing value."""
     decimals: int = 0
-    is_widened: bool = False
-    """Whether the column is clamped only because of a later description, which must not stop approved analyses."""
 
     @property
     def scale(self) -> int:

@@ -5,6 +5,7 @@ import socket
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
@@ -42,6 +43,7 @@ def execute(
     checkpoint: Callable[[], None] = lambda: None,
     seat: Seat | None = None,
     leader: GroupLeader | None = None,
+    input_dates: Mapping[str, str | None] | None = None,
 ) -> RunRecord:
     """Runs `script` and writes exactly `limits.archive_bytes` to `archive`.
 
@@ -71,6 +73,7 @@ def execute(
             outputs.collect()
             if outputs.is_indivisible:
                 record = _all_or_nothing(record, outputs)
+            record = replace(record, input_dates={name: date for name, date in (input_dates or {}).items() if date})
             record = seal(record, outputs, private_outputs, directory)
             contents = plan(record, supervisor.stdout, supervisor.stderr, outputs, limits)
         except RunStoppedError:

@@ -176,6 +176,8 @@ class RunRecord:
     private_files: tuple[PrivateFile, ...] = ()
     #: The largest sample of the script's memory, which only `cgs job try` reports.
     peak_memory_bytes: int = 0
+    #: When the owners encrypted the inputs, by identifier.
+    input_dates: Mapping[str, str] = field(default_factory=dict)
 
     def with_fault(self, outcome: Outcome, note: str) -> Self:
         """Adds a note, and gives `outcome` to a run that has otherwise succeeded."""
@@ -192,6 +194,7 @@ class RunRecord:
             "files": [asdict(file) for file in self.files],
             "notes": list(self.notes),
             **({"privateFiles": private} if private else {}),
+            **({"inputDates": dict(self.input_dates)} if self.input_dates else {}),
         }
 
 

@@ -283,20 +283,24 @@ class JobRoom:
             if self._pool is None:
                 raise RefusalError(NOT_UNDERSTOOD, "this runner did not ask for Spark jobs")
             self._require_space(job, [])
-            with self._pool.lead(self._room, question, job, lease) as (leader, versions):
+            with self._pool.lead(self._room, question, job, lease) as (leader, versions, dates):
                 self._begin(question, job, lease, versions)
-                record = self._execute(question, job, {}, archive, leader.checkpoint, sandbox=sandbox, leader=leader)
-                return versions, record
+                return versions, self._execute(
+                    question, job, {}, archive, leader.checkpoint, sandbox=sandbox, dates=dates, leader=leader
+                )
         with self._workspace.run_directory() as directory:
             with ExitStack() as files:
                 opened = self._open_inputs(job, files, lease)
                 versions = {one.identifier: str(opened[one].granted_version) for one in job.inputs}
+                dates = {one.identifier: opened[one].date for one in job.inputs}
                 self._begin(question, job, lease, versions)
                 try:
                     inputs = {one.file_name: stage(one, data, directory, lease) for one, data in opened.items()}
                 except InvalidArchiveError as why:
                     return versions, write_failure(archive, job.limits, str(why))
-            return versions, self._execute(question, job, inputs, archive, lease.checkpoint, sandbox=sandbox)
+            return versions, self._execute(
+                question, job, inputs, archive, lease.checkpoint, sandbox=sandbox, dates=dates
+            )
 
     def _begin(self, question: Question, job: Job, lease: Lease, versions: dict[str, str]) -> None:
         once_countersigned(lease.checkpoint, lambda: begin(question, job))
@@ -313,6 +317,7 @@ class JobRoom:
         checkpoint: Callable[[], None],
         *,
         sandbox: Sandbox,
+        dates: dict[str, str | None],
         leader: Leader | None = None,
     ) -> RunRecord:
         private_outputs = [
@@ -330,6 +335,7 @@ class JobRoom:
                 checkpoint=checkpoint,
                 seat=leader.seat if leader else None,
                 leader=leader,
+                input_dates=dates,
             )
         except RunStoppedError:
             raise

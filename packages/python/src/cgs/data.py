@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 RANGE = re.compile(r"bytes (\d+)-\d+/(\d+)")
 VERSION_HEADER = "x-cgs-data-version"
 PARTS_HEADER = "x-cgs-data-parts"
+DATE_HEADER = "x-cgs-data-date"
 GRANTED = "granted"
 
 
@@ -50,6 +51,11 @@ class Data(io.BufferedReader):
         It is `None` unless the dataset was opened with `version`, or its grant allows only one file.
         """
         return self.raw.granted_version
+
+    @property
+    def date(self) -> str | None:
+        """When the owner encrypted the file, such as `2027-06-30T09:15:00Z`, or `None` unless cgs encrypted it."""
+        return self.raw.date
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
         """Moves the read position and returns the new position."""
@@ -101,6 +107,7 @@ class Pieces(io.RawIOBase):
         """Length of the data, if the sidecar answers with parts of them."""
         self.tag = first.getheader("etag")
         self.granted_version = first.getheader(VERSION_HEADER)
+        self.date = first.getheader(DATE_HEADER)
         files = first.getheader(PARTS_HEADER)
         self.file_count = int(files) if files and files.isdecimal() else None
         self.has_files = files is not None

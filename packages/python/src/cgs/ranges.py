@@ -31,6 +31,7 @@ class RangeReader:
         self._opening = (name, None, secrets.token_hex(16), version)
         data, size = self._open(address(*self._opening), version)
         self.version = version
+        self.date = data.date
         self.files = [("", size)]
         """The path and size of each file. The path is empty if the dataset is a single file."""
         self._has_parts = data.has_files

@@ -8,7 +8,6 @@ from sqlglot import exp
 
 from .aggregates import PER_PERSON, Selection
 from .calculations import TinyQuotientError
-from .cautions import check_weekdays
 from .expressions import Context, Expressions
 from .figures import Figures, Formula
 from .joins import RegroupedError, exists
@@ -130,7 +129,6 @@ def read_outermost(select: exp.Select, context: Context) -> Analysis:
     calculated = [one for one in figures if not reader.read_measure(one)]
     derived = [(replace(one, label=one.label or calculated_label(one)), reader.read(one.node)) for one in calculated]
     listing = ListingReader(select, reader, list(keys)).read(natural)
-    check_weekdays(context.weekdays)
     return Analysis(select, context, population, groups, reader.measures, derived, listing)
 
 
@@ -175,7 +173,6 @@ def measure_readers(
     with at(select.args.get("where")):
         populations = [one.exists() for reader, one in selections.values() if reader.scope.entries]
     if FALSE in populations or not populations:
-        check_weekdays(expressions.context.weekdays)
         way_out = "Check for a contradiction, or for `= NULL` instead of `IS NULL`."
         raise RefusedError("No row can meet these conditions.", way_out, select.args.get("where"))
     if len(selections) == 1:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import operator as operators
-from collections.abc import Mapping
 from datetime import date
 
 from sqlglot import exp
@@ -15,7 +14,6 @@ from .logic import missing
 from .model import (
     EVERYTHING,
     FALSE,
-    ZERO,
     AllOf,
     AnyOf,
     Arithmetic,
@@ -29,16 +27,12 @@ from .model import (
     decimals_of,
     extent_of,
     kind_of,
-    number,
 )
-from .refusal import RefusedError
 from .texts import listed_choices
 
 NEVER = "is never true for the values that the table descriptions allow."
 PART_LIMITS = {"quarter": (1, 4), "month": (1, 12), "weekday": (1, 7), "hour": (0, 23)}
 FUNCTIONS = {"plus": operators.add, "minus": operators.sub, "times": operators.mul}
-FROM_SUNDAY = "counts from 0 for Sunday to 6 for Saturday. BigQuery, MySQL and Spark number the days differently."
-WEEKDAYS = "Use `isodow(day)`, which counts from 1 for Monday to 7 for Sunday, or `dayname(day)`."
 
 
 def other_meaning(node: exp.Expr, arguments: list[Value]) -> str | None:
@@ -46,8 +40,6 @@ def other_meaning(node: exp.Expr, arguments: list[Value]) -> str | None:
     name = written(node).partition("(")[0].strip().lower()
     unit = unit_of(node.args.get("unit"))
     match node:
-        case _ if is_from_sunday(node):
-            return f"{FROM_SUNDAY} {WEEKDAYS}"
         case exp.DateDiff() if unit == "year":
             return "subtracts calendar years. For completed years, use `year(age(day, born))`."
         case exp.DateDiff() if unit == "week":
@@ -73,20 +65,6 @@ def other_meaning(node: exp.Expr, arguments: list[Value]) -> str | None:
         case exp.RegexpFullMatch() if "~" in written(node):
             return "matches the whole text. PostgreSQL matches any part of it."
     return None
-
-
-def is_from_sunday(node: exp.Expr) -> bool:
-    """Returns whether a call is a spelling of `dayofweek`."""
-    if isinstance(node, (exp.Extract, exp.Anonymous)):
-        return unit_of(node.expressions[0] if node.expressions else node.this) in ("dow", "dayofweek")
-    return isinstance(node, exp.DayOfWeek)
-
-
-def check_weekdays(weekdays: Mapping[Value, Mapping[Value, exp.Expr]]) -> None:
-    """Refuses a `dayofweek` whose comparisons assume the numbers 1 to 7. `IN (0, 7)` allows for two numberings."""
-    for compared in weekdays.values():
-        if (seven := compared.get(number(7))) and ZERO not in compared:
-            raise RefusedError(f"The day of the week is never 7, because it {FROM_SUNDAY}", WEEKDAYS, seven)
 
 
 def is_fractional(value: Value) -> bool:

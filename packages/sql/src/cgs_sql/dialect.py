@@ -21,6 +21,8 @@ STACK_FRAMES = 1500
 """With `recording`, the parser needs about 33 frames for each level of parentheses."""
 FOREIGN = "is_foreign"
 """Marks a node whose text DuckDB would not accept."""
+RESPELLINGS = "respellings"
+"""Holds the edits that would remove a statement's backticks and `TOP`."""
 UNITS = {
     spelling: names.split()[0]
     for names in ("year years yy yyyy", "quarter qq", "month months mm", "week weeks", "day days dd d", "hour hours hh")
@@ -119,16 +121,17 @@ def statements_of(sql: str) -> list[exp.Expr]:
     for token in tokens:
         # sqlglot copies what a comment assigns after `sqlglot.meta` into the node's marks.
         token.comments.clear()
-    is_foreign = any(sql[token.start] == "`" for token in tokens)
+    edits = ['quote names with `"` instead of backticks'] * any(sql[token.start] == "`" for token in tokens)
     for before, token, after in zip(tokens, tokens[1:], tokens[2:], strict=False):
         # Elsewhere, `top` can be a name.
         is_placed = before.token_type == TokenType.SELECT and after.token_type in (TokenType.NUMBER, TokenType.L_PAREN)
         if is_placed and token.token_type == TokenType.VAR and token.text.lower() == "top":
             token.token_type = TokenType.TOP
-            is_foreign = True
+            edits.append("replace `TOP` with `LIMIT`")
     statements = [one for one in dialect.parser().parse(tokens, sql) if one and not isinstance(one, exp.Semicolon)]
     for statement in statements:
-        statement.meta[FOREIGN] = is_foreign
+        statement.meta[FOREIGN] = bool(edits)
+        statement.meta[RESPELLINGS] = edits
     return statements
 
 

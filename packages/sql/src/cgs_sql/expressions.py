@@ -12,7 +12,7 @@ from sqlglot import exp
 
 from .aggregates import PER_PERSON, Selection, of_chosen_row, ordered_row
 from .calculations import alike, as_fraction, calculate, expect
-from .cautions import NEVER, is_from_sunday, is_impossible, other_meaning
+from .cautions import NEVER, is_impossible, other_meaning
 from .comparisons import compare
 from .conversions import as_text, compared, converted, wanted_kind
 from .functions import as_number, scalar
@@ -73,6 +73,8 @@ class Context:
     tables: Mapping[str, Table]
     parameters: Mapping[str, Parameter]
     reference: Reference
+    respellings: tuple[str, ...] = ()
+    """The edits that would remove the spellings of other databases from the query."""
     marks_unknowns: bool = False
     """Whether this is the second reading that `unknowns.py` describes."""
     inexact_tests: dict[str, exp.Expr] = field(default_factory=dict)
@@ -82,18 +84,16 @@ class Context:
     parameter_kinds: dict[str, Kind] = field(default_factory=dict)
     read: dict[str, Table] = field(default_factory=dict)
     """The tables in the SQL, including those that do not affect the result."""
-    weekdays: dict[Value, dict[Value, exp.Expr]] = field(default_factory=dict)
-    """For each `dayofweek`, the values with which it is compared."""
     notes: list[str] = field(default_factory=list)
     entries: int = 0
 
     def fresh(self) -> Context:
         """Returns the inputs alone, for reading the query again."""
-        return Context(self.tables, self.parameters, self.reference, self.marks_unknowns)
+        return Context(self.tables, self.parameters, self.reference, self.respellings, self.marks_unknowns)
 
     def aside(self) -> Context:
         """Returns the inputs for a reading that is not compared with DuckDB."""
-        return Context(self.tables, self.parameters, self.reference.unpatched())
+        return Context(self.tables, self.parameters, self.reference.unpatched(), self.respellings)
 
 
 class Subqueries(Protocol):
@@ -227,13 +227,15 @@ class Expressions:
 
         value = scalar(node, read)
         self._note_other_meaning(node, arguments)
-        if is_from_sunday(node) and not isinstance(value, Constant):
-            self.context.weekdays.setdefault(value, {})
         return value
 
     def _note_other_meaning(self, node: exp.Expr, arguments: list[Value]) -> None:
-        if meaning := other_meaning(node, arguments):
-            self.context.notes.append(f"{quoted(node)} {meaning}")
+        if not (meaning := other_meaning(node, arguments)):
+            return
+        if edits := self.context.respellings:
+            text = f"The query is written for another database, but here {quoted(node)} {meaning}"
+            raise RefusedError(text, f"If you mean that, use DuckDB's spelling: {'; '.join(edits)}.", node)
+        self.context.notes.append(f"{quoted(node)} {meaning}")
 
     def _case(self, node: exp.Case | exp.If) -> Value:
         branches = node.args["ifs"] if isinstance(node, exp.Case) else [node]
@@ -345,8 +347,6 @@ class Expressions:
         if isinstance(values[0], Person) and values[0] == values[1] and bare(left).key != bare(right).key:
             raise unsupported(left, "Remove this condition. The import has already normalised the identifiers.")
         for value, other, node in ((*values, right), (values[1], values[0], left)):
-            if value in self.context.weekdays and operator != ("<" if node is right else ">"):
-                self.context.weekdays[value][other] = node
             if isinstance(other, Parameter):
                 self.context.parameter_kinds[other.name] = kind_of(value)
             elif isinstance(other, Constant) and other.kind == "text" and operator in ("=", "<>"):

@@ -9,10 +9,10 @@ from functools import reduce
 
 from answers.people_3.axes import PERIODS
 from answers.people_3.query import Period
+from answers.words import shown
 from sqlglot import exp
 
 from .calculations import (
-    FROM_SUNDAY,
     MONTH_NAMES,
     WEEKDAY_NAMES,
     add,
@@ -70,11 +70,12 @@ INTERVALS = {
 PARTS: dict[str, tuple[str, tuple[Value, ...]]] = {
     **{name: (name, ()) for name in ("year", "quarter", "month", "hour")},
     **dict.fromkeys(("isodow", "dayofweekiso"), ("weekday", ())),
-    **dict.fromkeys(("dow", "dayofweek"), ("weekday", FROM_SUNDAY)),
     "dayname": ("weekday", WEEKDAY_NAMES),
     "monthname": ("month", MONTH_NAMES),
 }
 """The engine's name for each part of a date, and SQL's results if they differ from the engine's numbers."""
+AMBIGUOUS_PARTS = ("dow", "dayofweek")
+"""Sunday is 0 in DuckDB and PostgreSQL, 1 in BigQuery, MySQL and Spark, and 7 in Trino."""
 FORMATS: dict[str, Period] = {"%Y": "year", "%Y-%m": "month", "%Y-%m-%d": "day"}
 PREFIXES: dict[str, Period] = {"4": "year", "7": "month", "10": "day"}
 """The period that the first characters of a date identify, by their number."""
@@ -232,7 +233,7 @@ def date_function(node: exp.Expr, read: Read) -> Value | None:
             raise unsupported(node, "For the age in completed years, write `year(age(day, born))`.")
         case exp.Anonymous():
             return extract(unit_of(node.expressions[0]), node.expressions[1], read)
-    return extract(node.key, node.this, read) if node.key in PARTS else None
+    return extract(node.key, node.this, read) if node.key in (*PARTS, *AMBIGUOUS_PARTS) else None
 
 
 def formatted(period: Period, day: Value) -> Value:
@@ -256,6 +257,13 @@ def extract(name: str, argument: exp.Expr, read: Read) -> Value:
             # The time of day matters only if the age is negative.
             expect(day, "date")
         return age
+    if name in AMBIGUOUS_PARTS:
+        call = f"isodow({argument.sql('duckdb', comments=False)})"
+        way_out = (
+            f"Write {shown(call)} for 1 on Monday to 7 on Sunday. Append `% 7` for 0 on Sunday to 6 on Saturday, or "
+            "`% 7 + 1` for 1 on Sunday to 7 on Saturday."
+        )
+        raise RefusedError("Databases number the days of the week differently.", way_out)
     if name not in PARTS:
         way_out = "Use year, quarter, month, isodow or hour, or else `date_trunc` or `date_diff('day', a, b)`."
         raise RefusedError("This part of a date is not supported.", way_out)

@@ -2,13 +2,33 @@
 
 from __future__ import annotations
 
+from answers.words import shown
 from sqlglot import exp
 
-from .dialect import FOREIGN, bare_unit, replace_written
-from .syntax import bare
+from .dialect import FOREIGN, RESPELLINGS, bare_unit, replace_written
+from .syntax import bare, quoted
 
 FORMATS = {"yyyy": "%Y", "yyyy-mm": "%Y-%m", "yyyy-mm-dd": "%Y-%m-%d"}
 ONE_ARGUMENT = {"mean": exp.Avg, "var": exp.Variance, "varp": exp.VariancePop, "stdevp": exp.StddevPop}
+MOST_RESPELLINGS = 5
+
+
+def respellings(query: exp.Expr) -> tuple[str, ...]:
+    """Returns the first edits that would remove the spellings which show that a query is for another database."""
+    edits = dict.fromkeys(query.meta.get(RESPELLINGS) or ())
+    for node in query.dfs():
+        if len(edits) < MOST_RESPELLINGS and (native := native_call(node)):
+            edits[f"replace {quoted(node)} with {shown(native.sql('duckdb', comments=False))}"] = None
+    return tuple(edits)
+
+
+def native_call(node: exp.Expr) -> exp.Expr | None:
+    """Returns DuckDB's form of a call that DuckDB would not accept."""
+    if isinstance(node, (exp.DateDiff, exp.DateTrunc, exp.TimestampTrunc)):
+        return node if node.meta.get(FOREIGN) else None
+    is_unknown = isinstance(node, exp.Anonymous) and node.name.lower() != "mean"
+    is_foreign = is_unknown or isinstance(node, (exp.SafeDivide, exp.ToChar)) or node.args.get("is_nvl")
+    return in_duckdb(node.copy()) if is_foreign else None
 
 
 def respell(select: exp.Select) -> bool:

@@ -9,7 +9,7 @@ import sqlglot
 from answers.words import shown
 from sqlglot import exp
 
-from .dialect import FOREIGN, statements_of, written
+from .dialect import FOREIGN, RESPELLINGS, statements_of, written
 from .refusal import RefusedError
 
 MOST_CHARACTERS = 65_536
@@ -142,8 +142,9 @@ def parse(sql: str) -> exp.Select | exp.Union:
         raise RefusedError(text, "Add the closing characters.", max(0, *map(sql.rfind, (*"'\"`", "/*")))) from None
     query = statements[0] if len(statements) == 1 else None
     while isinstance(query, exp.Subquery) and query.is_wrapper:
+        edits = query.meta.get(RESPELLINGS)
         query = query.this.pop()
-        query.meta[FOREIGN] = True
+        query.meta.update({FOREIGN: True, RESPELLINGS: edits})
     if not isinstance(query, (exp.Select, exp.Union)):
         raise RefusedError("The SQL must be a single SELECT.", EXAMPLE, statements[-1] if statements else None)
     for literal in query.find_all(exp.Literal):

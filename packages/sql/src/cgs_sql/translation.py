@@ -8,6 +8,7 @@ from typing import Any
 
 from answers import words
 from answers.people_3 import language
+from answers.people_3.losses import check_zones
 from answers.people_3.plan import Plan
 from answers.tables import LARGEST_MOST_ROWS, Table
 from sqlglot import exp
@@ -21,7 +22,7 @@ from .model import Parameter
 from .problems import all_problems
 from .reference import Reference, number_nodes
 from .refusal import RefusedError, too_complex
-from .spellings import respell
+from .spellings import respell, respellings
 from .stacks import side_by_side
 from .syntax import parse, unlisted_nodes
 from .unknowns import check_unknowns
@@ -45,10 +46,11 @@ class Translation:
         }
         self.values = {name: parameter.examples[0] for name, parameter in parameters.items()}
         query = parse(sql)
+        edits = respellings(query)
         select = side_by_side(query) if isinstance(query, exp.Union) else query
         is_respelled = respell(select)
         number_nodes(select)
-        context = Context(tables, parameters, Reference(select, None if is_respelled else sql))
+        context = Context(tables, parameters, Reference(select, None if is_respelled else sql), edits)
         problems = unlisted_nodes(select)
         if not problems:
             try:
@@ -69,12 +71,14 @@ class Translation:
     def plan(self, lines: list[Line]) -> Plan:
         """Has the engine read the lines, and moves its refusal to the place in the SQL."""
         try:
-            return language.parse(text_of(lines), self.values, self.analysis.context.tables)
+            plan = language.parse(text_of(lines), self.values, self.analysis.context.tables)
+            check_zones(plan, text_of(lines))
         except words.RefusedError as why:
             line = lines[min(why.line, len(lines)) - 1]
             excerpt = line.text if line.text.startswith("with ") else BOUNDS.sub(r"\1", line.text)
             text = f"{why.text} This part is translated as {words.shown(excerpt)}."
             raise RefusedError(text, why.way_out, line.node) from None
+        return plan
 
 
 def text_of(lines: list[Line]) -> str:

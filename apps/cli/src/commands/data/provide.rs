@@ -10,11 +10,12 @@ use client::ClientError;
 use itertools::Itertools;
 use process::signals::stop_requested;
 use serde_json::{Value, json};
-use tabular::{HiddenCells, HiddenChoice};
+use tabular::{HiddenCells, HiddenChoice, typed::ColumnChoice};
 use tasks::{
     agreement::purpose::Purpose,
     data::{
         Original, column_check,
+        import::parse_choice,
         owner_store::ProfileStore,
         provide::{
             self, Content, CurrentData, Destination, Handling, Provided, Relocation, Request, Source, Wish, read_ahead,
@@ -61,7 +62,7 @@ pub(crate) struct ProvideArgs {
     table: bool,
 
     /// Store the bytes as they are, even if the contract would import them as a table
-    #[arg(long, conflicts_with_all = ["table", "sheet", "encoding", "unquoted", "hidden_cells"])]
+    #[arg(long, conflicts_with_all = ["table", "sheet", "encoding", "unquoted", "hidden_cells", "columns"])]
     raw: bool,
 
     /// Sheet of the workbook to import, if it has several
@@ -79,6 +80,11 @@ pub(crate) struct ProvideArgs {
     /// Whether to omit or include a workbook's hidden rows and columns [default: as before, or else asked on a terminal]
     #[arg(long, value_name = "omit|include")]
     hidden_cells: Option<HiddenChoice>,
+
+    /// Say how to read a column, as in amount=text, price=decimal-comma, paid=day-first or ssn=removed; can be repeated.
+    /// A table for queries takes only `removed`
+    #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
+    columns: Vec<(String, ColumnChoice)>,
 
     /// Write the encrypted files to this directory [default: deliver them if you have agreed, or else use
     /// the previous version's location, your profile's store or the current directory]
@@ -118,12 +124,19 @@ impl ProvideArgs {
         self.contract.contains(',')
     }
 
-    fn wish(&self) -> Wish {
+    /// Returns whether an option applies only to a table for jobs.
+    fn is_for_jobs(&self, current: &CurrentData) -> bool {
+        let is_for_queries =
+            self.queries.is_given() || current.table.is_some() || current.purpose == Some(Purpose::Queries);
+        self.jobs.is_given() || self.columns.iter().any(|(_, choice)| !(is_for_queries && choice.is_removal()))
+    }
+
+    fn wish(&self, current: &CurrentData) -> Wish {
         if self.raw {
             Wish::Raw
-        } else if self.jobs.is_given() {
+        } else if self.is_for_jobs(current) {
             Wish::TableFor(Purpose::Jobs)
-        } else if self.queries.is_given() {
+        } else if self.queries.is_given() || !self.columns.is_empty() {
             Wish::TableFor(Purpose::Queries)
         } else if self.table
             || self.sheet.is_some()
@@ -177,8 +190,13 @@ async fn send_all(args: &ProvideArgs, name: &str, source: Source, session: &Sess
             *current = Box::pin(CurrentData::read(&contract, &table, &owner)).await?;
             *is_named = true;
         }
-        current.handling(args.wish(), false).map_err(|why| {
-            let options = match args.jobs.is_given() {
+        if args.queries.is_given() && args.is_for_jobs(current) {
+            return Err(argument!(
+                "for a table for queries, --column can only remove a column. Use --description instead"
+            ));
+        }
+        current.handling(args.wish(current), false).map_err(|why| {
+            let options = match args.is_for_jobs(current) {
                 true => "--column, --header and the options that share columns or completeness",
                 false => "--person, --description, --widen, --leave-out and --restore",
             };
@@ -204,7 +222,7 @@ async fn send_all(args: &ProvideArgs, name: &str, source: Source, session: &Sess
     Ok(())
 }
 
-/// Returns the existing table that the owner wants a dated file to refresh. A script only gets a hint.
+/// Returns the existing table that the owner wants a dated file to refresh. A script must choose a name.
 async fn offer_refresh(
     args: &ProvideArgs,
     contract: &str,
@@ -219,12 +237,14 @@ async fn offer_refresh(
     let found = provide::table_to_refresh(contract, &source.file_name(), name, &context.owner(session)?).await?;
     let Some(table) = found else { return Ok(None) };
     let likeness = format!("{name} looks like a new version of your table {table} in {contract}");
-    if !context.is_interactive() {
-        context.note(format!("note: {likeness}. To refresh that table instead of adding one, pass --name {table}"));
-        return Ok(None);
+    let question = format!("{likeness}. Refresh that table instead of adding one?");
+    match if context.is_interactive() { confirmation::ask(&question)? } else { None } {
+        Some(refreshes) => Ok(refreshes.then_some(table)),
+        None => Err(argument!(
+            "nothing was provided, because {likeness}. To refresh that table, pass --name {table}. To add another, \
+             pass --name {name}"
+        )),
     }
-    let answer = confirmation::ask(&format!("{likeness}. Refresh that table instead of adding one?"))?;
-    Ok((answer == Some(true)).then_some(table))
 }
 
 /// Reads the data as the contract and the owner require, and prints what was found. Also returns the question with which
@@ -238,7 +258,7 @@ async fn read(
 ) -> Result<(Content, Option<&'static str>)> {
     let original = Original::from_path(&args.path, args.follow_links);
     let is_table = original.as_ref().is_ok_and(Original::is_table);
-    match current.handling(args.wish(), is_table)? {
+    match current.handling(args.wish(current), is_table)? {
         Handling::Table(Purpose::Jobs) => Ok((
             Content::Imported(Box::new(jobs::import(args, original?, current, context).await?)),
             Some(CONFIRMATION),
@@ -326,6 +346,11 @@ async fn send(
     let (content, question) = Box::pin(read(args, source, current, session, context)).await?;
     let affected = Box::pin(current.affected_jobs(&content, session)).await?;
     warn_of_affected_jobs(&affected, context);
+    let stopped = Box::pin(current.stopped_queries(&content, session)).await?;
+    if !stopped.is_empty() {
+        let lines = stopped.iter().map(|query| one_line(query)).join("\n  ");
+        context.note(format!("warning: the new description affects these queries:\n  {lines}"));
+    }
     ask_about_trusted_hosts(&mut key, current, session, context).await?;
     let is_asked = question.is_some() || !affected.is_empty();
     if is_asked && confirmation::ask(question.unwrap_or(CONFIRMATION))? == Some(false) {

@@ -62,15 +62,25 @@ pub(crate) async fn open(
 ) -> Result {
     let (verified, content) = read(contract, result, session, context).await?;
     let mut asked = RequestedQuery::fetch(contract, &result.id, session).await?;
-    if to.is_none() && !context.output.is_json() {
+    if to.is_none() {
         asked.check_sql(session, context).await?;
     }
     // An answer that cannot be displayed has not been reviewed.
     match to {
         Some(to) => write(&asked, content.trim_ascii_end(), to, context)?,
-        None => print(&asked, &content, result.state == ResultState::Pending, context)?,
+        None => print(&asked, &content, &verified, context)?,
     }
-    Ok(verified.record_review(session)?)
+    finish(&verified, &content, session)
+}
+
+/// Records a review, or fails if an approved answer has no figures.
+fn finish(verified: &VerifiedResult, content: &[u8], session: &Session) -> Result {
+    verified.record_review(session)?;
+    let CleanRoomResult { id, state, .. } = &verified.result;
+    if *state == ResultState::Approved && matches!(Answer::parse(content), Some(Answer::Failure { .. })) {
+        return Err(TaskError::NotAsExpected(format!("the query {id} has failed, so it has no figures")));
+    }
+    Ok(())
 }
 
 /// Writes an answer to a new spreadsheet. A plain one has only the requested columns.
@@ -85,24 +95,17 @@ pub(crate) async fn export(
     refuse_existing(&file.path)?;
     let (verified, content) = read(contract, result, session, context).await?;
     let mut asked = RequestedQuery::fetch(contract, &result.id, session).await?;
-    if is_plain {
-        asked.check_sql(session, context).await?;
-    }
-    let query = asked.text().lines().join("; ");
-    let provenance = Provenance {
-        title: tasks::title(&asked.document.data).unwrap_or(&asked.question.analysis),
-        question: &format!("{query}. {}", format_run(&asked.question)),
-        trusted_host: verified.description.trusted_host.as_deref(),
-        is_released: result.state == client::ResultState::Approved,
-    };
+    asked.check_sql(session, context).await?;
+    let question = format!("{}. {}", asked.text().lines().join("; "), format_run(&asked.question));
+    let provenance = Provenance { question: &question, ..asked.provenance(&verified) };
     let answer = parse(&result.id, &content)?;
     let exported = match is_plain {
-        true => answer.export_plain(file.format, provenance, asked.sql.as_ref()),
+        true => answer.export_plain(file.format, provenance),
         false => answer.export(file.format, provenance),
     };
     let exported = exported.map_err(|why| TaskError::NotAsExpected(why.to_string()))?;
     write(&asked, &exported, &file.path, context)?;
-    Ok(verified.record_review(session)?)
+    finish(&verified, &content, session)
 }
 
 fn write(asked: &RequestedQuery, content: &[u8], to: &Path, context: &Context) -> Result {
@@ -152,6 +155,16 @@ impl RequestedQuery {
         Ok(())
     }
 
+    fn provenance<'a>(&'a self, verified: &'a VerifiedResult) -> Provenance<'a> {
+        Provenance {
+            title: tasks::title(&self.document.data).unwrap_or(&self.question.analysis),
+            question: self.text(),
+            trusted_host: verified.description.trusted_host.as_deref(),
+            is_released: verified.result.state == ResultState::Approved,
+            sql: self.sql.as_ref(),
+        }
+    }
+
     /// Returns the text that the approvers have signed.
     fn text(&self) -> &str {
         self.document.data.pointer("/analysis/text").and_then(Value::as_str).unwrap_or_default().trim_end()
@@ -197,10 +210,14 @@ fn parse(id: &str, content: &[u8]) -> Result<Answer> {
 
 /// Prints an answer's content. A failure reported by the clean room also counts as an answer, because the budget was
 /// charged for it.
-fn print(asked: &RequestedQuery, content: &[u8], is_review: bool, context: &Context) -> Result {
+fn print(asked: &RequestedQuery, content: &[u8], verified: &VerifiedResult, context: &Context) -> Result {
     let id = &asked.question.id;
     let answer = parse(id, content)?;
-    context.show(&json!({ "resultId": id, "question": asked.question, "answer": to_json(&answer, content) }), || {
+    let is_review = verified.result.state == ResultState::Pending;
+    let notes = answer.notes(asked.provenance(verified));
+    let shown =
+        json!({"resultId": id, "question": asked.question, "answer": to_json(&answer, content), "notes": notes});
+    context.show(&shown, || {
         let adapt = if is_review { Report::for_reviewer } else { Report::for_recipient };
         let selected = asked.sql.as_ref().map_or(0, |sql| sql.selected);
         let text =

@@ -1,12 +1,15 @@
 //! Finds a result by its ID, ID prefix or file name, or by the name of its job or query.
 
 use client::{ChangeKind, CleanRoomResult, ClientError, Names, ResultState, RunState, RunStatus};
+use crypto::shell_word;
+use itertools::Itertools;
 use protocol::jobs::parse_document_id;
 use tasks::{
     agreement::versions::Versions,
     data::tables::replaced_contracts,
-    error::{Result, TaskError, argument},
+    error::{Result, TaskError, argument, usage},
     jobs::Run,
+    queries::versions::name_of,
 };
 
 use crate::{
@@ -18,6 +21,8 @@ use crate::{
 
 /// Minimum length of a result ID prefix, in characters.
 const MIN_PREFIX_CHARS: usize = 4;
+/// Maximum number of earlier results that a failure lists.
+const MAX_LISTED: usize = 5;
 
 /// Fetches the result that `named` identifies by ID, ID prefix or file name.
 pub(crate) async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
@@ -45,9 +50,9 @@ pub(crate) async fn find(contract: &str, named: &str, session: &Session) -> Resu
     Err(explain_hidden_names(error, contract, &results))
 }
 
-/// Like [`find`], but the name of a job or a query selects its newest approved result, among the contract's earlier
-/// versions and the later ones that the caller voted for. Also returns the result's contract.
-pub(super) async fn find_approved(
+/// Like [`find`], but the name of a job or a query selects its newest run, among the contract's earlier versions and
+/// the later ones that the caller voted for. Also returns the result's contract.
+pub(super) async fn find_newest(
     contract: &str,
     named: &str,
     session: &Session,
@@ -60,59 +65,78 @@ pub(super) async fn find_approved(
     };
     let versions: Vec<String> = versions.voted().iter().rev().cloned().collect();
     let is_settled = match &found {
-        // A job's name is a prefix of the ID of its only run here, although a later version can have newer runs.
-        Ok(result) => result.id == named || versions.len() == 1,
+        // A job's name is a prefix of its results' IDs, although its newest run can lack a result.
+        Ok(result) => result.id == named,
         Err(error) => !matches!(error, TaskError::Argument(_)) && !error.is_refused_with("ResultNotFound"),
     };
     let found = found.map(|result| (contract.to_owned(), result));
     if is_settled {
         return found;
     }
-    let (runs, earlier) = tokio::join!(answered(&versions, named, session), replaced_contracts(session, contract));
+    let (runs, earlier) = tokio::join!(runs_named(&versions, named, session), replaced_contracts(session, contract));
     let mut runs = runs?;
-    let is_approved = |(_, result): &(String, CleanRoomResult)| result.state == ResultState::Approved;
-    if !runs.iter().any(is_approved) {
-        runs.extend(answered(&earlier.unwrap_or_default(), named, session).await?);
+    if runs.is_empty() {
+        runs = runs_named(&earlier?, named, session).await?;
     }
-    let Some(newest) = runs.first() else {
+    let Some(((version, newest), older)) = runs.split_first() else {
         return found;
     };
-    let (version, chosen) = runs.iter().find(|run| is_approved(run)).unwrap_or(newest);
-    if chosen.id != newest.1.id {
-        context.note(format!(
-            "note: the newest result, {}, has not been approved, so this is the earlier {}",
-            newest.1.id, chosen.id
-        ));
-    }
     if version != contract {
         context.note(format!("note: this result belongs to {}", one_line(version)));
     }
-    Ok((version.clone(), session.result(version, &chosen.id).await?))
+    let result = match newest.state {
+        RunState::Answered => Some(session.result(version, &newest.id).await?),
+        _ => None,
+    };
+    if result.as_ref().is_none_or(|result| result.state != ResultState::Approved) {
+        note_approved(older, session, context).await?;
+    }
+    let RunStatus { id, state, .. } = newest;
+    let result = result.ok_or_else(|| usage!("the newest run, {id}, has no result, because it is {state:?}"))?;
+    Ok((version.clone(), result))
 }
 
-/// Returns the results of a job or a query with their contracts, in the order of `contracts` and then newest first.
-async fn answered(contracts: &[String], named: &str, session: &Session) -> Result<Vec<(String, CleanRoomResult)>> {
-    let mut runs = Vec::new();
-    for contract in contracts {
-        let is_named = |question: &RunStatus| match parse_document_id(contract, &question.analysis) {
-            Some((job, _)) => job == named,
-            None => question.analysis == format!("{contract}.{named}") || question.analysis == named,
-        };
-        let mut questions = match session.runs(contract).await {
-            Err(ClientError::Refused { .. }) => continue,
-            questions => questions?,
-        };
-        questions.retain(|question| question.state == RunState::Answered && is_named(question));
-        let results = session.results(contract).await?;
-        let ids: Vec<&str> = questions.iter().map(|question| question.id.as_str()).collect();
-        let dates = ChangeDates::fetch_for(session, &ChangeKind::Results(contract.clone()), &ids).await?;
-        // The service records a request's time to the second, so later decisions break a tie.
-        dates.sort(&mut questions, |question| &question.id);
-        questions.sort_by(|question, other| other.time.cmp(&question.time));
-        let listed = questions.iter().filter_map(|question| results.iter().find(|result| result.id == question.id));
-        runs.extend(listed.map(|result| (contract.clone(), result.clone())));
+/// Lists the commands that open the newest approved results of `runs`.
+async fn note_approved(runs: &[(String, RunStatus)], session: &Session, context: &Context) -> Result {
+    let mut lines = Vec::new();
+    for (contract, run) in runs.iter().filter(|(_, run)| run.state == RunState::Answered) {
+        if lines.len() < MAX_LISTED && session.result(contract, &run.id).await?.state == ResultState::Approved {
+            let open = context.command(&format!("result open {} {}", shell_word(contract), shell_word(&run.id)));
+            lines.push(format!("\n  {}: {open}", tasks::format_moment(&run.time)));
+        }
     }
-    Ok(runs)
+    if !lines.is_empty() {
+        context.note(format!("note: a name selects only the newest run. To open an earlier one:{}", lines.concat()));
+    }
+    Ok(())
+}
+
+/// Returns the runs of a job or a query with their contracts, in the order of `contracts` and then newest first.
+async fn runs_named(contracts: &[String], named: &str, session: &Session) -> Result<Vec<(String, RunStatus)>> {
+    let mut all = Vec::new();
+    for contract in contracts {
+        let is_named = |run: &RunStatus| match parse_document_id(contract, &run.analysis) {
+            Some((job, _)) => job == named,
+            None => {
+                let id = &run.analysis;
+                name_of(contract, id) == named || *id == format!("{contract}.{named}") || id == named
+            }
+        };
+        let mut runs = match session.runs(contract).await {
+            Err(ClientError::Refused { .. }) => continue,
+            runs => runs?,
+        };
+        runs.retain(is_named);
+        if !runs.iter().map(|run| &run.time).all_unique() {
+            // The service records a request's time to the second, so later decisions break a tie.
+            let ids: Vec<&str> = runs.iter().map(|run| run.id.as_str()).collect();
+            let dates = ChangeDates::fetch_for(session, &ChangeKind::Results(contract.clone()), &ids).await?;
+            dates.sort(&mut runs, |run| &run.id);
+        }
+        runs.sort_by(|run, other| other.time.cmp(&run.time));
+        all.extend(runs.into_iter().map(|run| (contract.clone(), run)));
+    }
+    Ok(all)
 }
 
 /// Adds a hint to a "not found" error if the caller cannot see the file names of pending results.

@@ -19,7 +19,7 @@ use tasks::{
     files,
     jobs::{
         Run,
-        output::{Entry, OutputError, PrivateFile, RunAnswer, RunOutput, StoredArchive},
+        output::{Entry, Outcome, OutputError, PrivateFile, RunAnswer, RunOutput, StoredArchive},
         visible_script,
     },
     new_file::{InterruptibleWork, refuse_existing},
@@ -81,6 +81,13 @@ impl OutputRequest<'_> {
         })?;
         if self.is_review && is_complete {
             answer.record_review(session, contract)?;
+        }
+        if !self.is_review && output.record.outcome != Outcome::Succeeded {
+            let list = context.command(&format!("result list {}", shell_word(contract)));
+            let id = &answer.result.id;
+            return Err(TaskError::NotAsExpected(format!(
+                "the run {id} has not succeeded. For earlier results, run: {list}"
+            )));
         }
         Ok(())
     }

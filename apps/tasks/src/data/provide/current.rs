@@ -25,6 +25,7 @@ use crate::{
     error::{Result, argument},
     hint::Hint,
     jobs::{AffectedJob, NextGrant, affected_by},
+    queries::outdated::stopped_by,
 };
 
 impl RecordedData {
@@ -286,6 +287,16 @@ impl CurrentData {
         let owner = service.connection().identity()?.id();
         let next = NextGrant { owner, data: &self.name, format: &content.format()?, version: None, changes_columns };
         Ok(or_default(affected_by(service, &self.contract, next).await)?)
+    }
+
+    /// Returns a sentence for each query that `content` would stop.
+    pub async fn stopped_queries(&self, content: &Content, service: &Service) -> Result<Vec<String>> {
+        match (content, &self.table) {
+            (Content::Table(next), Some(table)) if *next.description() != table.newest().table => {
+                Ok(stopped_by(service, &self.contract, &self.name, next.description()).await?)
+            }
+            _ => Ok(Vec::new()),
+        }
     }
 
     fn is_imported(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Publishes the first description of a table, or a wider version of it.
+//! Publishes the first description of a table, or a later version of it.
 
 use client::{Approver, ApproverKind, ChangeKind, ContractState, Service, UserBallot, UserDocument, UserDraft};
 use protocol::table_documents::{MAX_VERSIONS, document_id};
@@ -70,7 +70,7 @@ impl NewTable {
     }
 
     /// Checks the service for an existing description or key with this table's name. If the owner has already published
-    /// a table with this name, the description must be a wider version of it.
+    /// a table with this name, the description must be able to follow it.
     pub async fn progress(&self, service: &Service) -> client::Result<Progress> {
         let taken = |why: &str| Ok(Progress::Taken(why.to_owned()));
         let Some(published) = PublishedTable::read(service, &self.contract, &self.name).await? else {
@@ -92,10 +92,8 @@ impl NewTable {
             let document = newest.document.clone();
             return Ok(Progress::Signed { document });
         }
-        if let Err(why) = self.table.check_wider_than(&newest.table) {
-            return taken(&format!(
-                "A table with this name already exists, and its description can only be widened: {why}."
-            ));
+        if let Err(why) = self.table.check_follows(&newest.table) {
+            return taken(&format!("A table with this name already exists, so {why}."));
         }
         for number in 2..=MAX_VERSIONS {
             if let Some(progress) = self.progress_of_version(number, service).await? {

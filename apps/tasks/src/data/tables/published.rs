@@ -32,8 +32,8 @@ pub struct PublishedTable {
     pub owner: String,
     signers: Vec<String>,
     pub first: TableVersion,
-    /// The later versions, each at least as wide as the version before it.
-    pub wider: Vec<TableVersion>,
+    /// The later versions, oldest first.
+    pub later: Vec<TableVersion>,
 }
 
 impl TableVersion {
@@ -117,14 +117,14 @@ impl PublishedTable {
             },
             signers: owners.iter().map(|owner| (*owner).to_owned()).collect(),
             first: TableVersion::from_document(contract, first)?,
-            wider: Vec::new(),
+            later: Vec::new(),
         };
         // Another document can have taken the ID of a version, so the numbers of the real versions can have gaps.
         let later = (2..=MAX_VERSIONS).map_while(|number| find(&document_id(contract, name, number)));
         for document in later.filter(|document| signing_members(document) == owners) {
             let version = TableVersion::from_document(contract, document);
-            let version = version.filter(|version| version.table.check_wider_than(&table.newest().table).is_ok());
-            table.wider.extend(version);
+            let version = version.filter(|version| version.table.check_follows(&table.newest().table).is_ok());
+            table.later.extend(version);
         }
         Some(table)
     }
@@ -137,12 +137,12 @@ impl PublishedTable {
 
     /// Returns the version that describes the current file, and that new analyses use.
     pub fn newest(&self) -> &TableVersion {
-        self.wider.last().unwrap_or(&self.first)
+        self.later.last().unwrap_or(&self.first)
     }
 
     /// Returns all versions, oldest first.
     pub fn versions(&self) -> impl Iterator<Item = &TableVersion> {
-        std::iter::once(&self.first).chain(&self.wider)
+        std::iter::once(&self.first).chain(&self.later)
     }
 
     /// Returns whether the table's owner consents to questions. Withdrawing consent to any version stops all of them.
@@ -264,14 +264,16 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_valid_descriptions_of_parties_and_their_wider_versions_count() {
+    fn only_valid_descriptions_of_parties_and_their_later_versions_count() {
         let elsewhere =
             UserDocument { contract_id: "other".into(), ..accepted("study.visits", &["ada"], &ages_up_to(9)) };
+        let mut other_budget = ages_up_to(100);
+        other_budget["table"]["budget"] = json!("another");
         let documents = [
             accepted("study.patients", &["ada"], &ages_up_to(100)),
             accepted("study.patients.v2", &["birch"], &ages_up_to(150)),
-            accepted("study.patients.v3", &["ada"], &ages_up_to(50)),
-            accepted("study.patients.v4", &["ada"], &ages_up_to(120)),
+            accepted("study.patients.v3", &["ada"], &other_budget),
+            accepted("study.patients.v4", &["ada"], &ages_up_to(50)),
             accepted("study.claims", &["cedar"], &ages_up_to(100)),
             accepted("study.invalid", &["birch"], &ages_up_to(-1)),
             accepted("study.notes", &["ada"], &json!("text")),

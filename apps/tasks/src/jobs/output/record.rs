@@ -61,6 +61,9 @@ pub struct RunRecord {
     pub private_files: Vec<PrivateFileRecord>,
     /// The runner's remarks, such as which files it skipped. They can quote file names that the script chose.
     pub notes: Vec<String>,
+    /// When the owners encrypted the inputs, by identifier.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub input_dates: BTreeMap<String, String>,
 }
 
 /// An output file, as `run.json` lists it.

@@ -30,6 +30,8 @@ pub struct Provenance<'a> {
     pub trusted_host: Option<&'a str>,
     /// Whether the answer has been released. Until then, its reader is a reviewer and must get every group.
     pub is_released: bool,
+    /// The SQL from which the query was translated.
+    pub sql: Option<&'a CheckedSql>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -88,33 +90,41 @@ impl Answer {
     ///
     /// # Errors
     /// Also fails if the answer has not been released.
-    pub fn export_plain(
-        &self,
-        format: ExportFormat,
-        provenance: Provenance<'_>,
-        sql: Option<&CheckedSql>,
-    ) -> Result<Vec<u8>, ExportError> {
+    pub fn export_plain(&self, format: ExportFormat, provenance: Provenance<'_>) -> Result<Vec<u8>, ExportError> {
         if !provenance.is_released {
             return Err(ExportError::NotReleased);
         }
         let adapt = |mut report: Report| {
             report.is_plain = true;
             report.totals.clear();
-            report.notes.extend(sql.iter().flat_map(|sql| sql.notes.clone()));
-            report.with_selection(sql.map_or(0, |sql| sql.selected)).for_recipient()
+            report.with_selection(provenance.sql.map_or(0, |sql| sql.selected)).for_recipient()
         };
         write(self.report().map(adapt), format, provenance)
+    }
+
+    /// Returns the warnings and notes of a full export, for a program that reads the figures itself.
+    pub fn notes(&self, provenance: Provenance<'_>) -> Vec<String> {
+        let Ok(report) = self.report().map(|report| provenance.annotate(report)) else { return Vec::new() };
+        let losses = report.loss_notes().map(str::to_owned);
+        report.warnings().into_iter().chain(losses).chain(report.notes.iter().cloned()).collect()
+    }
+}
+
+impl Provenance<'_> {
+    /// Adds the notes that the clean room does not write.
+    fn annotate(self, mut report: Report) -> Report {
+        report.cautions.extend(self.trusted_host.map(crate::policies::lint::describe_trusted_host_result));
+        report.notes.extend(self.sql.iter().flat_map(|sql| sql.notes.clone()));
+        report
     }
 }
 
 fn write(
-    mut report: Result<Report, &str>,
+    report: Result<Report, &str>,
     format: ExportFormat,
     provenance: Provenance<'_>,
 ) -> Result<Vec<u8>, ExportError> {
-    if let Ok(report) = &mut report {
-        report.cautions.extend(provenance.trusted_host.map(crate::policies::lint::describe_trusted_host_result));
-    }
+    let report = report.map(|report| provenance.annotate(report));
     Ok(match format {
         ExportFormat::Csv => csv::csv(report, &format!("{}. {}", provenance.title, provenance.question)).into(),
         #[cfg(feature = "formats")]

@@ -51,6 +51,9 @@ struct Content {
     listed: Option<Listing>,
     smallest_shown: Option<u64>,
     probably_too_high_below: Option<Figure>,
+    /// When the owners encrypted the tables' files.
+    #[serde(default)]
+    input_dates: std::collections::BTreeMap<String, String>,
     #[serde(flatten)]
     row_limits: RowLimits,
 }
@@ -275,6 +278,7 @@ impl Measures {
         report.number_footnotes();
         report.notes = content.notes(&report);
         report.add_threshold_notes(content.smallest_shown);
+        report.notes.extend(crate::format::describe_input_dates(&content.input_dates));
         report
     }
 }

@@ -28,7 +28,7 @@ fn counts(groupings: &[(&str, usize)], values: &Value) -> Answer {
 }
 
 fn csv(answer: &Answer, title: &str) -> String {
-    let provenance = Provenance { is_released: true, title, question: "q", trusted_host: None };
+    let provenance = Provenance { is_released: true, title, question: "q", trusted_host: None, sql: None };
     String::from_utf8(answer.export(ExportFormat::Csv, provenance).unwrap()).unwrap()
 }
 

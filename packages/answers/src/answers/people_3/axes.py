@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, get_args
 
 from ..groupings import BY, Layout, label, layout_of, too_many
-from ..ranges import distance
+from ..ranges import distance, number_text
 from ..tables import Dates, Integers, Texts
 from .calculations import time_zone, unified
 from .caps import check_edge
@@ -190,7 +190,22 @@ def read_bands(line: Line, operand: Operand, column: Integers) -> tuple[Grouping
         scale = layout_of(line, operand.typical or column, MOST_GROUPS, is_total=is_total)
         bands = scale.ranges
         labels = tuple(label(*band, column.decimals) for band in bands)
+    if column.is_clamped and operand.typical is None:
+        labels = tuple(capped_label(band, column) or text for band, text in zip(bands, labels, strict=True))
     return Grouping(operand.name, "bands", labels, bands=bands, decimals=column.decimals), scale
+
+
+def capped_label(band: tuple[int | None, int | None], column: Integers) -> str | None:
+    """Returns the label of a band that also contains the values which the owner has capped to it."""
+    least, most = band
+    # Most columns that start at 0 never had a negative value.
+    has_lower = least is None or (column.least != 0 and least <= column.least)
+    has_higher = most is None or most >= column.most
+    if has_lower and has_higher:
+        return "any value"
+    if has_lower and least is not None and most is not None:
+        return f"{number_text(most, column.decimals)} or less"
+    return label(least, None, column.decimals) if has_higher else None
 
 
 def narrowed(scope: Scope, operand: Operand, column: Dates) -> Dates:

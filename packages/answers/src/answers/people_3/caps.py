@@ -27,7 +27,7 @@ MIRRORED: Mapping[Comparator, Comparator] = {
 def check_cap(line: Line, operand: Operand, comparator: Comparator, number: Integers) -> None:
     """Refuses a comparison with a constant if clamping has given it the same outcome for every value."""
     column = operand.column
-    if not isinstance(column, Integers) or not column.is_clamped or column.is_widened or operand.typical:
+    if not isinstance(column, Integers) or not column.is_clamped or operand.typical:
         return
     edge, least, most = number.least * column.scale, column.least * number.scale, column.most * number.scale
     if edge > most or (edge == most and comparator in ("above", "at most")):

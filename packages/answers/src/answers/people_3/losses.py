@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Literal, get_args
 
 from ..ranges import number_text, range_text
 from ..tables import Dates, Integers, Texts
+from ..words import RefusedError
 from . import settings
 from .explanation import counted, joined, quoted
 from .formulas import Figure, Total, terms_of
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 Code = Literal[
     "Bound", "UnlistedText", "UnlistedGroup", "HiddenGroups", "Range", "RowLimit", "RepeatedPerson", "WithoutPerson"
 ]
-CODES: tuple[Code | settings.Code, ...] = ("MixedZones", *get_args(Code), *get_args(settings.Code))
+CODES: tuple[Code | settings.Code, ...] = (*get_args(Code), *get_args(settings.Code))
 LISTED_ONLY = "listed values only"
 
 
@@ -113,7 +114,6 @@ class Losses:
             words.append("from capped values")
         words += ["of the groups shown"] if "HiddenGroups" in codes else []
         words += [LISTED_ONLY] if "UnlistedText" in codes else []
-        words += ["time zones differ"] if "MixedZones" in codes else []
         return ", ".join(words)
 
 
@@ -125,6 +125,15 @@ class Finder:
         self._plan = plan
         self._query = plan.query
         self._sources: set[str] = set()
+        self.compared: list[dict[str, Dates]] = []
+        """Each set of date columns that must be on the same clock, by `TABLE.COLUMN`."""
+
+    def read_all(self) -> Finder:
+        """Reads the whole query."""
+        self.read_people()
+        for term in self._query.measures:
+            self.read_term(term)
+        return self
 
     def read_people(self) -> None:
         """Reads what decides who is counted, and in which group."""
@@ -181,9 +190,7 @@ class Finder:
         """Reads values whose dates are compared, subtracted or put on one calendar."""
         fields = [(self._plan.table(one.source), one.column) for value in values for one in fields_in(value)]
         columns = {f"{table.name}.{name}": table.columns[name] for table, name in fields}
-        dates = {name: column for name, column in columns.items() if isinstance(column, Dates)}
-        if text := settings.mixed_zones(dates):
-            self.found.add(Loss("MixedZones", tuple(sorted(dates)), text))
+        self.compared.append({name: column for name, column in columns.items() if isinstance(column, Dates)})
 
     def _value(self, value: Value, use: Use) -> None:
         self._compare(combined_in(value))
@@ -231,6 +238,21 @@ class Finder:
         is_one_row = is_ordered or (not table.has_several and value.pick != "total")
         keeps_presence = use == "presence" and value.pick in ("least", "most")
         self._value(value.value, use if is_one_row or keeps_presence else "any")
+
+
+def check_zones(plan: Plan, text: str) -> None:
+    """Raises `RefusedError` if the analysis compares different time zones. A column without one can be in any."""
+    for compared in Finder(plan).read_all().compared:
+        zones = {name: column.time_zone for name, column in sorted(compared.items())}
+        if len(set(zones.values())) > 1:
+            columns = [f"{name} ({settings.shown(zone) if zone else 'no time zone'})" for name, zone in zones.items()]
+            lines = enumerate(text.splitlines(), 1)
+            raise RefusedError(
+                next((number for number, line in lines if any(name in line for name in zones)), 1),
+                f"{joined(columns, 'and')} cannot be compared, because their days can start at different times.",
+                'Ask the owners to describe these columns with the same "timeZone", such as "Europe/Berlin", and to '
+                "provide their tables again.",
+            )
 
 
 def combined_in(value: Value) -> Iterable[Value]:

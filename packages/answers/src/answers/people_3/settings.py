@@ -12,11 +12,11 @@ from ..tables import MATCHING_RULES
 from .explanation import counted, joined, quoted
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
-    from ..tables import Column, Dates, Table
+    from ..tables import Column, Table
 
-Code = Literal["MixedZones", "TimeZone", "TimeOfDay", "MissingCodes", "Rounding", "Spelling", "Setting", "Matching"]
+Code = Literal["TimeZone", "TimeOfDay", "MissingCodes", "Rounding", "Spelling", "Setting", "Matching"]
 NOT_REPORTED = {"type", "from", "least", "most", "clamp", "other"}
 """The first two change no value. `losses` reports the others, because their effect depends on how a value is used."""
 IGNORED_IN_IDENTIFIERS = {
@@ -68,18 +68,6 @@ def ignored_in_identifiers(table: Table) -> str:
     rules = {name: values[0] for name, values in MATCHING_RULES.items()} | dict(table.matching)
     ignored = [words for rule, words in IGNORED_IN_IDENTIFIERS.items() if rule in rules.items()]
     return joined(ignored, "or") if ignored else ""
-
-
-def mixed_zones(compared: Mapping[str, Dates]) -> str | None:
-    """Warns of a comparison of columns with different time zones. A column without a zone can be in any."""
-    if len({column.time_zone for column in compared.values()}) < 2:
-        return None
-    zones = {name: shown(one.time_zone) if one.time_zone else "no time zone" for name, one in sorted(compared.items())}
-    columns = joined([f"{name} ({zone})" for name, zone in zones.items()], "and")
-    return (
-        f"{columns} are compared as if they had the same time zone, so their order and their days can be wrong. Ask "
-        "the owners to describe these columns with the same time zone."
-    )
 
 
 def shown(value: object) -> str:

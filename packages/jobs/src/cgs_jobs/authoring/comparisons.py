@@ -95,6 +95,13 @@ class Comparison:
         return len(families) == 2 and (not families <= _TIME_FAMILIES or bool(self.left.column and self.right.column))
 
     @property
+    def mixes_zones(self) -> bool:
+        """Whether an owner's instants are compared with an owner's local times or dates, which a run reads as UTC."""
+        families = {self.left.family, self.right.family}
+        is_mixed = "timestamptz" in families and bool(families & {"date", "timestamp"})
+        return is_mixed and self.left.origin.is_input_column and self.right.origin.is_input_column
+
+    @property
     def is_within_one_table(self) -> bool:
         tables = self.left.origin.tables
         return tables is not None and len(tables) == 1 and tables == self.right.origin.tables

@@ -1,7 +1,7 @@
 """Binds an SQL script to the shared columns of its inputs, without running any of its queries.
 
-Only a statement that would fail, or that joins keys of different types, is a problem. Whatever depends on something
-unknown, such as a raw file or the rows themselves, gives a note instead.
+Only a statement that would fail, or that compares different key types or time zones, is a problem. Whatever depends on
+something unknown, such as a raw file or the rows themselves, gives a note instead.
 """
 
 import json
@@ -16,7 +16,7 @@ from ..model import Script
 from ..source_check import Problem
 from .columns import Column, connect
 from .comparisons import comparisons
-from .sql_errors import BindError, describe_constant, describe_keys
+from .sql_errors import BindError, describe_constant, describe_keys, describe_zones
 from .sql_text import SqlText, Statement, Token, from_spark
 
 #: The objects that can be created without reading a row.
@@ -199,7 +199,9 @@ class _Binder:
 
     def _faulty_comparisons(self, plan: dict[str, Any], query: list[Token]) -> Iterator[tuple[str, int]]:
         for comparison in comparisons(plan, self.text):
-            if comparison.mixes_key_types and not comparison.is_within_one_table:
+            if comparison.mixes_zones:
+                yield describe_zones(comparison, self.tables, is_spark=self.is_spark), comparison.offset_in(query)
+            elif comparison.mixes_key_types and not comparison.is_within_one_table:
                 offset = comparison.offset_in(query)
                 if comparison.may_be_intended:
                     self.key_notes.append(

@@ -124,6 +124,16 @@ def describe_keys(comparison: Comparison, tables: Tables, *, is_spark: bool) -> 
     )
 
 
+def describe_zones(comparison: Comparison, tables: Tables, *, is_spark: bool) -> str:
+    instant, local = sorted((comparison.left, comparison.right), key=lambda side: side.family != "timestamptz")
+    name = _reference(instant, tables)[0] or "…"
+    form = f"from_utc_timestamp({name}, 'Europe/Berlin')" if is_spark else f"({name} AT TIME ZONE 'Europe/Berlin')"
+    return (
+        f"{_describe(instant, tables)} is in UTC, but {_describe(local, tables)} has no time zone. State the zone of "
+        f"the latter, as in {form}"
+    )
+
+
 def describe_constant(value: str, other: Operand, tables: Tables) -> str:
     return f"{value[:60]!r} cannot be compared with {_describe(other, tables)}, because it is not such a value"
 

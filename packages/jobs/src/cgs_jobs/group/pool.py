@@ -51,8 +51,8 @@ class Pool:
     @contextmanager
     def lead(
         self, room: CleanRoom, question: Question, job: Job, lease: Lease
-    ) -> Iterator[tuple[Leader, dict[str, str]]]:
-        """Provides a leader whose workers have opened the inputs, and the inputs' versions. No run is counted yet."""
+    ) -> Iterator[tuple[Leader, dict[str, str], dict[str, str | None]]]:
+        """Provides a leader whose workers have opened the inputs, and their versions and dates. No run is counted."""
         with ExitStack() as readers, closing(Leader(self.engine, self.listener)) as leader:
             leader.check_consent = lease.checkpoint
             with joining():
@@ -61,7 +61,7 @@ class Pool:
             sources = _open(room, job, {}, leader, readers)
             versions = {one.identifier: sources[one.file_name].version for one in job.inputs}
             leader.prepare(sources, versions)
-            yield leader, versions
+            yield leader, versions, {one.identifier: sources[one.file_name].date for one in job.inputs}
 
     def assist(self, room: CleanRoom, question: Question, job: Job, sandbox: Sandbox) -> None:
         """Works for the leader of a group that is forming, if a seat is still free."""

@@ -4,7 +4,7 @@ use tabular::typed::{ColumnChoice, ImportError, Options, Question};
 use tasks::{
     data::{
         Original,
-        import::{ImportedTable, describe_question, merge_choices, parse_choice, to_cli_error},
+        import::{ImportedTable, describe_question, merge_choices, to_cli_error},
         provide::CurrentData,
     },
     error::{Result, bail, usage},
@@ -32,9 +32,6 @@ pub(super) struct JobTableArgs {
     /// Stop showing which columns have no missing values
     #[arg(long)]
     no_share_completeness: bool,
-    /// Say how to read a column, as in amount=text, price=decimal-comma, paid=day-first or ssn=removed; can be repeated
-    #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
-    columns: Vec<(String, ColumnChoice)>,
     /// Names of the columns, to confirm the header row or for a file without one
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     header: Option<Vec<String>>,
@@ -43,7 +40,7 @@ pub(super) struct JobTableArgs {
 impl JobTableArgs {
     pub(super) fn is_given(&self) -> bool {
         let has_sharing = self.share_columns || self.no_share_columns || self.completeness().is_some();
-        has_sharing || !self.columns.is_empty() || self.header.is_some()
+        has_sharing || self.header.is_some()
     }
 
     fn completeness(&self) -> Option<bool> {
@@ -59,7 +56,7 @@ pub(super) async fn import(
     context: &Context,
 ) -> Result<ImportedTable> {
     let mut options = Options {
-        columns: merge_choices(args.jobs.columns.clone()),
+        columns: merge_choices(args.columns.clone()),
         header: args.jobs.header.clone(),
         sheet: args.sheet.clone(),
         encoding: args.encoding.clone(),

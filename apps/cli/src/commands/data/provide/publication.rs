@@ -69,7 +69,9 @@ pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
         Column::Date { least, most, .. } => format!("\n  {name}: {least} to {most}"),
         Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
     };
-    table.columns.iter().filter(is_changed).map(line).collect()
+    let removed = published.iter().flat_map(|old| old.columns.keys()).filter(|name| !table.columns.contains_key(*name));
+    let removed = removed.map(|name| format!("\n  {name}: removed"));
+    table.columns.iter().filter(is_changed).map(line).chain(removed).collect()
 }
 
 #[cfg(test)]

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use crypto::shell_word;
 use tabular::{FileError, Table, TableWarning};
 use tasks::{
     data::{
         Original,
         provide::CurrentData,
         table::{self, CheckedTable, Publication, ReadOptions},
-        tables::TableState,
+        tables::{PublishedTable, TableState},
     },
     error::{Result, TaskError, argument, bail, usage},
 };
@@ -83,7 +84,7 @@ pub(super) async fn check(
         original.hidden = ask_about_hidden(&cells)?;
     }
     let mut warnings = Vec::new();
-    let description = match (args.queries.description.as_ref().zip(given), published) {
+    let mut description = match (args.queries.description.as_ref().zip(given), published) {
         (Some((file, description)), _) => {
             table::check_description(&description, contract, session).await?;
             // The name is checked again later, but a large file takes long to read.
@@ -98,6 +99,9 @@ pub(super) async fn check(
             description
         }
     };
+    for (column, _) in &args.columns {
+        Box::pin(remove_column(&mut description, column, &original, current)).await?;
+    }
     let offers_widening = published.is_some() && args.queries.description.is_none() && !args.queries.widen;
     let mut checked = convert(description, offers_widening, args.queries.leave_out, &original, context).await?;
     print_report(&checked.report.clone().with_warnings(warnings), context);
@@ -190,15 +194,39 @@ async fn suggest(
     Ok((description, found.warnings()))
 }
 
-/// Converts the rows. If some do not fit a published description, a wider one is offered.
+/// Removes a column from a description. A misspelt name is an error, because the column would then be shared.
+async fn remove_column(description: &mut Table, column: &str, original: &Original, current: &CurrentData) -> Result {
+    let mut versions = current.table.iter().flat_map(PublishedTable::versions);
+    if description.remove_column(column) || versions.any(|version| version.table.clone().remove_column(column)) {
+        return Ok(());
+    }
+    let others = table::undescribed_columns(description, original).await?;
+    if others.iter().any(|other| other.eq_ignore_ascii_case(column)) {
+        return Ok(());
+    }
+    let names: Vec<&String> = description.columns.keys().collect();
+    Err(argument!("--column: {column:?} is not among the columns that can be removed, which are {names:?}"))
+}
+
+/// Converts the rows. If the file does not fit a published description, a changed one is offered.
 async fn convert(
-    description: Table,
+    mut description: Table,
     offers_widening: bool,
     leaves_out: bool,
     original: &Original,
     context: &Context,
 ) -> Result<CheckedTable> {
     let mut checked = CheckedTable::new(description.clone(), original.clone(), leaves_out).await?;
+    while let Err(why @ FileError::MissingColumn { missing, found }) = &checked
+        && !found.is_empty()
+        && description.remove_column(missing)
+    {
+        if confirmation::ask(&format!("the file has no column {missing:?}. Remove it from the table?"))? != Some(true) {
+            let choice = shell_word(&format!("{missing}=removed"));
+            return Err(usage!("{}: {why} with --column {choice}", original.place()));
+        }
+        checked = CheckedTable::new(description.clone(), original.clone(), leaves_out).await?;
+    }
     let is_narrow = match &checked {
         Ok(table) => {
             (table.report.columns.iter()).any(|column| column.out_of_range + column.folded + column.invalid > 0)

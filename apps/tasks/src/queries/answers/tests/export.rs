@@ -9,8 +9,8 @@ fn export(answer: &Value, format: ExportFormat) -> Vec<u8> {
 }
 
 fn export_as(answer: &Value, format: ExportFormat, is_released: bool) -> Vec<u8> {
-    let provenance =
-        Provenance { title: "=Costs", question: &"long ".repeat(10_000), trusted_host: Some("Birch"), is_released };
+    let question = &"long ".repeat(10_000);
+    let provenance = Provenance { title: "=Costs", question, trusted_host: Some("Birch"), is_released, sql: None };
     Answer::deserialize(answer).unwrap().export(format, provenance).unwrap()
 }
 
@@ -115,10 +115,11 @@ fn csv_columns_ignore_labels_and_ranks() {
 }
 
 fn export_plain(answer: &Value, format: ExportFormat, is_released: bool) -> Result<Vec<u8>, ExportError> {
-    let provenance = Provenance { title: "=Costs", question: "q", trusted_host: Some("Birch"), is_released };
     let notes = vec!["Sunday is 0.".into()];
     let sql = crate::queries::CheckedSql { pieces: Vec::new(), bounds: Vec::new(), notes, selected: 1 };
-    Answer::deserialize(answer).unwrap().export_plain(format, provenance, Some(&sql))
+    let provenance =
+        Provenance { title: "=Costs", question: "q", trusted_host: Some("Birch"), is_released, sql: Some(&sql) };
+    Answer::deserialize(answer).unwrap().export_plain(format, provenance)
 }
 
 #[test]

@@ -1,0 +1,107 @@
+"""After a refresh, a command gives the new figure or stops (D245, D246)."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import TYPE_CHECKING
+
+import pytest
+
+from organisations import HOST, Organisation, Partners, partners
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+DATED = r"Computed from mailings of \d{4}-\d\d-\d\d \d\d:\d\d"
+QUERIES = {
+    "reach": "SELECT campaign, count(*) AS people FROM mailings GROUP BY campaign",
+    "payers": "SELECT count(*) FROM mailings WHERE fee = 1",
+    "people": "SELECT count(*) FROM mailings WHERE date_diff('year', DATE '2020-01-01', sent) > 0",
+}
+
+
+@pytest.fixture(scope="module")
+def everybody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Partners]:
+    with partners(tmp_path_factory.mktemp("refreshes")) as all_of_them:
+        all_of_them.found("ada", "birch")
+        all_of_them["ada"].delivers = True
+        for contract, purpose in (("study", "jobs"), ("stats", "queries")):
+            all_of_them.propose(contract, purpose)
+            for owner in ("ada", "birch"):
+                all_of_them[owner].type(f"cgs review {contract}")
+        all_of_them[HOST].run("cgs room start")
+        yield all_of_them
+
+
+def export(owner: Organisation, campaigns: range, *, has_fee: bool = True) -> None:
+    """Writes a file in which each campaign has 300 people."""
+    rows = [f"p{campaign}-{n},{campaign},2025-03-03" for campaign in campaigns for n in range(300)]
+    lines = ["person,campaign,sent" + ",fee" * has_fee, *(row + ",1" * has_fee for row in rows)]
+    (owner.home / "mailings.csv").write_text("\n".join(lines) + "\n")
+
+
+def release(everybody: Partners, command: str, decision: str = "approve") -> None:
+    """Has Birch request a result, on which both owners decide."""
+    everybody["birch"].run(command)
+    for owner in ("ada", "birch"):
+        everybody[owner].type("cgs review", lambda _: decision)
+
+
+def test_d246_refresh_stops_exactly_the_queries_that_it_would_falsify(everybody: Partners) -> None:
+    ada, birch, helio = everybody["ada"], everybody["birch"], everybody[HOST]
+    export(ada, range(9, 11))
+    ada.type("cgs data provide stats mailings.csv --person person")
+    for name, sql in QUERIES.items():
+        (ada.home / f"{name}.sql").write_text(sql)
+        ada.run(f"cgs query propose stats {name}.sql --rho 0.1 --vote")
+    birch.type("cgs review stats")
+    release(everybody, "cgs query run stats people --review")
+    assert "already submitted" in birch.run("cgs query run stats people")
+
+    # The screen, JSON and an export have the same notes.
+    notes = helio.json("cgs result open stats people")["notes"]
+    helio.run("cgs result open stats people --export people.csv")
+    for shown in (" ".join(notes), (helio.home / "people.csv").read_text(), helio.run("cgs result open stats people")):
+        assert re.search(DATED, shown)
+        assert "subtracts calendar years" in " ".join(shown.split())
+
+    export(ada, range(9, 13), has_fee=False)
+    assert "--column fee=removed" in ada.run("cgs data provide stats mailings.csv --widen", code=1)
+    ada.run("cgs data provide stats mailings.csv --column fees=removed", code=2)
+    said = ada.run("cgs data provide stats mailings.csv --widen --column fee=removed")
+    assert set(re.findall(r"(\w+) stops until", said)) == {"reach", "payers"}
+    for name, cause in (("reach", "mailings.campaign now ranges"), ("payers", "mailings.fee has been removed")):
+        assert cause in birch.run(f"cgs query run stats {name}", code=4)
+    assert "--again" in birch.run("cgs query run stats people", code=5)
+    release(everybody, "cgs query run stats people --again --review")
+    assert round(helio.json("cgs result open stats people")["answer"]["measures"][0]["values"][0], -2) == 1200
+
+    assert ada.json("cgs query propose stats reach.sql --rho 0.1 --vote")["id"] == "stats.reach.v2"
+    birch.type("cgs review stats")
+    release(everybody, "cgs query run stats reach --review")
+    answer = helio.json("cgs result open stats reach")["answer"]
+    groups = dict(zip(answer["by"][0]["labels"], answer["measures"][0]["values"], strict=True))
+    assert [round(groups[campaign], -2) for campaign in ("10", "11", "12")] == [300] * 3
+
+
+def test_d245_name_opens_only_the_newest_run_and_only_a_success_exits_with_0(everybody: Partners) -> None:
+    ada, helio = everybody["ada"], everybody[HOST]
+    export(ada, range(9, 11))
+    ada.type("cgs data provide study mailings.csv")
+    (ada.home / "count.sql").write_text("SELECT if(count(*) > 600, error('too many'), count(*)) FROM mailings")
+    ada.run("cgs job propose study count.sql --runs 3 --later-versions ada/mailings --vote")
+    everybody["birch"].type("cgs review study")
+    release(everybody, "cgs job run study count --wait")
+    first = helio.json("cgs result open study count --to first")
+    assert re.search(DATED, " ".join(first["notes"]))
+    assert list(json.loads((helio.home / "first/run.json").read_text())["inputDates"]) == ["mailings"]
+
+    release(everybody, "cgs job run study count --wait", "reject")
+    assert f"result open study {first['resultId']}" in helio.run("cgs result open study count --to second", code=1)
+    assert not (helio.home / "second").exists()
+
+    export(ada, range(9, 13))
+    ada.run("cgs data provide study mailings.csv")
+    release(everybody, "cgs job run study count --wait")
+    assert "has not succeeded" in helio.run("cgs result open study count", code=13)
