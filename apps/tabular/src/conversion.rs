@@ -166,6 +166,7 @@ fn write_table(
     report.complete(&mut converted);
     file.locate(&mut misfits, &mut converted.warnings);
     misfits.excessive = report.excessive_adjustments();
+    misfits.questions.clone_from(&converted.questions);
     Ok((converted, misfits))
 }
 

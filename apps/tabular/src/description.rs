@@ -17,6 +17,7 @@ use crate::{
     encoding::find_encoding,
     formats::{DateForm, NumberForm},
     key::{JoinKey, Matching, PersonKind, is_default},
+    typed::ColumnChoice,
 };
 
 /// Maximum number of rows per person that clean rooms use, unless the description sets a different limit.
@@ -72,6 +73,9 @@ pub struct Table {
     pub encoding: Option<String>,
     /// The remaining columns in order, keyed by name.
     pub columns: IndexMap<String, Column>,
+    /// The owner's answers that no other field records, by column name. Later files raise none of these questions again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub answers: BTreeMap<String, ColumnChoice>,
 }
 
 /// The column that identifies the person whom a row is about.

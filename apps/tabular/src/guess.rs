@@ -24,6 +24,7 @@ use itertools::Itertools as _;
 use jiff::{Timestamp, tz::TimeZone};
 
 pub use self::key::KeyHints;
+pub(crate) use self::ranges::step;
 use self::{
     columns::{ColumnStatistics, SourceColumn},
     key::KeyProposal,
@@ -134,6 +135,7 @@ impl Guess {
             sheet: self.sheet.clone(),
             encoding: self.encoding.clone(),
             columns,
+            answers: std::collections::BTreeMap::new(),
         })
     }
 

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use crate::{Reason, TableWarning};
+use crate::{
+    Reason, TableWarning,
+    typed::{Question, list_questions},
+};
 
 /// Maximum number of invalid values that are reported individually.
 const MAX_REPORTED_MISFITS: usize = 10;
@@ -17,6 +20,8 @@ pub struct Misfits {
     /// A warning for each column in which more values would be clamped, emptied or replaced by the `other` choice than
     /// outliers and rare values can explain. These values do not count towards `total`.
     pub excessive: Vec<TableWarning>,
+    /// See [`ConversionSummary::questions`](crate::ConversionSummary::questions).
+    pub questions: Vec<Question>,
 }
 
 /// The location of a value that does not match the table description. The value itself is omitted, because it is
@@ -65,7 +70,10 @@ impl fmt::Display for Misfits {
         for warning in &self.excessive {
             write!(f, "\n  {warning}")?;
         }
-        Ok(())
+        if !self.questions.is_empty() && (self.total > 0 || !self.excessive.is_empty()) {
+            f.write_str("\n")?;
+        }
+        f.write_str(&list_questions(&self.questions))
     }
 }
 

@@ -20,6 +20,8 @@ pub enum Setting {
     HiddenCells,
     /// Reading quotation marks as ordinary characters.
     Unquoted,
+    /// Emptying a table with a file that has no rows.
+    AllowEmpty,
     /// Storing the file without importing it.
     Raw,
     /// The country of phone numbers without a calling code.
@@ -61,6 +63,7 @@ impl ImportError {
             | Self::AllRemoved
             | Self::ParquetRows(_) => vec![Setting::Column],
             Self::NoHeader | Self::DoubtfulTitle(_) | Self::OtherNames | Self::HeaderLength(_) => vec![Setting::Header],
+            Self::NoRows => vec![Setting::AllowEmpty],
             Self::SeveralSheets(_) => vec![Setting::Sheet],
             Self::HiddenCells(_) => vec![Setting::HiddenCells],
             Self::ShortRow(_) | Self::OpenQuote(_) => vec![Setting::Unquoted, Setting::Raw],

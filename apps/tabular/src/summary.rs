@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::{Assumption, TableWarning, wording::pluralise};
+use crate::{Assumption, TableWarning, typed::Question, wording::pluralise};
 
 /// The import report for one file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct ConversionSummary {
     pub columns: Vec<ColumnSummary>,
     /// Warnings for the data owner about the written rows.
     pub warnings: Vec<TableWarning>,
+    /// The doubts that could change a figure, which the owner must settle before the rows are provided.
+    pub questions: Vec<Question>,
     /// The name of the description's encoding, if any rows were read in it and it is not UTF-8.
     pub(crate) encoding: Option<&'static str>,
     /// The CRC-32 of the output.

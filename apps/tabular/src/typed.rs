@@ -19,6 +19,7 @@
 mod cell;
 mod choice;
 mod columns;
+mod described;
 mod error;
 mod exclusions;
 mod input;
@@ -40,6 +41,8 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::{
     cell::Number,
+    described::Doubts,
+    error::list as list_questions,
     survey::{Content, Numbers, Parsed, Survey, is_placeholder_word, max_odd_values, missing_code},
 };
 pub use self::{
@@ -72,4 +75,8 @@ pub struct Options {
     pub described: Option<Vec<String>>,
     /// The schema of the previous import, which a refresh keeps.
     pub agreed: Option<Schema>,
+    /// Whether a refresh can empty the table.
+    pub allows_empty: bool,
+    /// Whether the file is an author's sample, whose doubtful values are kept with a note instead of a question.
+    pub is_sample: bool,
 }

@@ -114,10 +114,10 @@ pub(crate) fn is_missing(text: &str) -> bool {
     text.is_empty() || (may_be_missing_word(text) && MISSING_WORDS.contains(&text))
 }
 
-/// Returns whether text is a common word for a missing value, in any letter case.
+/// Returns whether text is a common word for a missing value, in any letter case, or MySQL's date for one.
 pub(crate) fn is_missing_word(text: &str) -> bool {
     let mut words = MISSING_WORDS.iter().chain(&["NaT", "<NA>"]);
-    may_be_missing_word(text) && words.any(|word| word.eq_ignore_ascii_case(text))
+    (may_be_missing_word(text) && words.any(|word| word.eq_ignore_ascii_case(text))) || text.starts_with("0000-00-00")
 }
 
 /// Returns whether text consists of visible ASCII characters. The test has no branches, and is therefore fast.

@@ -61,6 +61,7 @@ impl Table {
         if let Rows::Several(order) = &mut self.rows {
             order.take_if(|name| !self.columns.contains_key(name.as_str()));
         }
+        self.answers.retain(|name, _| self.columns.contains_key(name) || *name == self.person.column);
         self.columns.len() < count
     }
 }

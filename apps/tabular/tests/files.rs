@@ -22,6 +22,8 @@ mod hidden;
 mod inference;
 #[path = "files/keys.rs"]
 mod keys;
+#[path = "files/questions.rs"]
+mod questions;
 #[path = "files/report.rs"]
 mod report;
 #[path = "files/times.rs"]

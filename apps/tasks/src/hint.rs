@@ -211,6 +211,7 @@ fn import_words(setting: Setting) -> &'static str {
         Setting::Encoding => "Choose the encoding",
         Setting::HiddenCells => "Choose whether to include the hidden cells",
         Setting::Unquoted => "If the file never quotes its values, import it as unquoted",
+        Setting::AllowEmpty => "If that is intended, allow the empty table",
         Setting::Raw => "You can also store the data without importing it",
         Setting::Region => "Choose the region in the description",
         Setting::LetterCase => "The description can keep the letter case",

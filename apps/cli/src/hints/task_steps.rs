@@ -156,6 +156,7 @@ pub(crate) fn import(setting: Setting) -> &'static str {
         Setting::Encoding => "Pass the encoding with --encoding NAME",
         Setting::HiddenCells => "Pass --hidden-cells omit or --hidden-cells include",
         Setting::Unquoted => "If the file never quotes its values, use --unquoted",
+        Setting::AllowEmpty => "For that, pass --allow-empty",
         Setting::Raw => "To store the data without importing it, use --raw",
         Setting::Region => {
             r#"Pass it as in `cgs table describe --region DE`, or set "matching": {"region": "DE"} under "person""#

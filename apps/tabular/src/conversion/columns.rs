@@ -28,6 +28,8 @@ pub(super) struct ConvertedValue {
     /// Why the value was clamped, emptied or replaced by the `other` choice.
     pub(super) adjustment: Option<Adjustment>,
     pub(super) is_rounded: bool,
+    /// A number as the file has it, and whether a symbol accompanies it.
+    pub(super) number: Option<(f64, bool)>,
     /// A date's time of day in the column's time zone.
     pub(super) clock: Option<Clock>,
     /// Whether the column's time zone changed a date's day.
@@ -232,6 +234,7 @@ impl NumberConverter {
         Ok(ConvertedValue {
             adjustment: is_outside.then(|| Adjustment::out_of_range(scaled < self.least)),
             is_rounded,
+            number: Some((notation.approximate(), notation.symbol.is_some())),
             assumptions: [
                 form.map(|written| Assumption::NumberFormat { written }),
                 notation.symbol.map(|symbol| match symbol {

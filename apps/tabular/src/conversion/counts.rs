@@ -2,8 +2,9 @@
 
 use super::{adjustments::Adjustments, columns::ConvertedValue};
 use crate::{
-    Assumption, Column, ColumnSummary, DateForm, MIN_PEOPLE, Reason, StatedAssumption, TableWarning,
+    Assumption, Column, ColumnSummary, DateForm, MIN_PEOPLE, Reason, StatedAssumption, Table, TableWarning,
     tally::{PersonHash, Tally},
+    typed::{Doubts, Question},
     values::{Clock, ClockCensus},
     wording::pluralise,
 };
@@ -23,6 +24,7 @@ pub(super) struct ColumnCounts<'a> {
     adjusted: Adjustments,
     choices: Vec<Tally>,
     moved_days: u64,
+    doubts: Doubts,
     /// The times of day of the values that have a UTC offset.
     instants: ClockCensus,
     /// The number of values for each assumption, in order of first occurrence.
@@ -46,6 +48,7 @@ impl<'a> ColumnCounts<'a> {
                 Column::Date { .. } | Column::Integer { .. } => Vec::new(),
             },
             moved_days: 0,
+            doubts: Doubts::default(),
             instants: ClockCensus::default(),
             assumptions: Vec::new(),
         }
@@ -61,6 +64,9 @@ impl<'a> ColumnCounts<'a> {
         if let Some(tally) = value.choice.and_then(|at| self.choices.get_mut(at)) {
             tally.add(person);
             self.adjusted.add_listed(person);
+        }
+        if let (Some((number, has_symbol)), Column::Integer { least, most, .. }) = (value.number, self.column) {
+            self.doubts.add(number, has_symbol, (*least, *most));
         }
         self.moved_days += u64::from(value.is_day_moved);
         let open = (value.is_missing && self.column.is_open_ended()).then_some(Assumption::StillOpen);
@@ -140,6 +146,12 @@ impl<'a> ColumnCounts<'a> {
             self.rare_choices(),
         ];
         warnings.into_iter().flatten()
+    }
+
+    pub(super) fn question(&self, table: &Table) -> Option<Question> {
+        let units =
+            self.count_assumptions(|known| matches!(known, Assumption::Currency { .. } | Assumption::Percentage));
+        self.doubts.question(table, self.name, units > 1, self.time_zone_warning().is_some())
     }
 
     fn header(&self) -> &str {

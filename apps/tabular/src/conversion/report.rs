@@ -7,6 +7,7 @@ use crate::{
     ConversionSummary, Reason, Rows, Table, TableWarning,
     repeats::Repeats,
     tally::{PersonHash, RowCounts},
+    typed::Doubts,
 };
 
 /// Size of the sample from which the number of people is estimated, if there are too many to count.
@@ -93,7 +94,9 @@ impl<'a> ConversionReport<'a> {
         warnings.extend(self.columns.iter().flat_map(ColumnCounts::warnings));
         let most = self.table.row_limit();
         let people = self.rows.people_above(most);
+        summary.questions = self.columns.iter().filter_map(|column| column.question(self.table)).collect();
         if people > 0 {
+            summary.questions.extend(Doubts::about_rows(self.table, people, self.rows.most_after(0)));
             warnings.push(TableWarning::TooManyRows { people, most, is_exact });
         }
         let mut unidentified = summary.without_person;

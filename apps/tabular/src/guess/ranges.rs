@@ -82,7 +82,7 @@ pub(super) fn row_limit(counts: &RowCounts) -> u32 {
 }
 
 /// Rounds a number away from zero to 1, 2, 5, 10, 20, 50 and so on.
-pub(super) fn step(number: i64) -> i64 {
+pub(crate) fn step(number: i64) -> i64 {
     let Some(digits) = number.unsigned_abs().checked_ilog10() else {
         return 0;
     };

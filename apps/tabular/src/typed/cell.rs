@@ -73,7 +73,7 @@ impl<'a> Cell<'a> {
 
     pub(super) fn absence(self, reading: &ColumnChoice) -> Option<Absence> {
         let text = self.text()?;
-        if reading.missing.iter().any(|word| word == text) {
+        if reading.declares(text) {
             return Some(Absence::Declared);
         }
         match self {

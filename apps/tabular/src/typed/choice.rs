@@ -2,6 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use super::value_type::ValueType;
@@ -17,7 +18,7 @@ const DATE_FORMS: [(DateForm, &str); 6] = [
     (DateForm::UnixSeconds, "unix-seconds"),
     (DateForm::UnixMilliseconds, "unix-milliseconds"),
 ];
-const FLAGS: [(Flag, &str); 15] = [
+const FLAGS: [(Flag, &str); 17] = [
     (Flag::MissingWords, "missing-words"),
     (Flag::KeepNull, "keep-null"),
     (Flag::AnyUnit, "any-unit"),
@@ -33,6 +34,8 @@ const FLAGS: [(Flag, &str); 15] = [
     (Flag::Unquoted, "unquoted"),
     (Flag::Removed, "removed"),
     (Flag::Gone, "gone"),
+    (Flag::Capped, "capped"),
+    (Flag::Person, "person"),
 ];
 /// Pairs of flags that replace each other.
 const OPPOSITES: [[Flag; 2]; 5] = [
@@ -53,8 +56,13 @@ pub struct ColumnChoice {
     /// The first of the hundred years that two digits stand for.
     pub(super) first_year: Option<i32>,
     pub(super) missing: Vec<String>,
+    /// The values that are real, although they often stand for a missing one.
+    pub(super) kept: Vec<String>,
+    pub(super) range: Option<(i64, i64)>,
+    pub(super) row_limit: Option<u32>,
+    pub(super) zone: Option<String>,
     /// One bit for each [`Flag`].
-    flags: u16,
+    flags: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,6 +104,10 @@ pub(super) enum Flag {
     Removed,
     /// The column is removed, and is not among those that this import keeps. Only the removal is remembered.
     Gone,
+    /// Numbers beyond the range, or a person's rows beyond the limit, can be capped however much that changes.
+    Capped,
+    /// The column identifies a person, although another ID repeats and this one does not.
+    Person,
 }
 
 /// The error for a choice that does not exist. Holds the unknown part.
@@ -103,9 +115,10 @@ pub(super) enum Flag {
 #[error(
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
-     spreadsheet-dates, unix-seconds, unix-milliseconds, missing:WORD, missing-words, keep-null, any-unit, utc, \
+     spreadsheet-dates, unix-seconds, unix-milliseconds, missing:WORD, keep:VALUE, missing-words, keep-null, any-unit, utc, \
      microseconds, verbatim, keep-totals, drop-totals, keep-subtotals, drop-subtotals, drop-empty, quoted, unquoted, \
-     removed or gone. Join several choices with +"
+     removed or gone. A table for queries also takes range:LEAST..MOST, rows:LIMIT, capped, zone:NAME and person. \
+     Join several choices with +"
 )]
 pub struct InvalidChoice(String);
 
@@ -123,19 +136,45 @@ impl ColumnChoice {
             }
         }
         self.flags |= other.flags;
-        for word in &other.missing {
-            if !self.missing.contains(word) {
-                self.missing.push(word.clone());
-            }
-        }
+        self.range = other.range.or(self.range);
+        self.row_limit = other.row_limit.or(self.row_limit);
+        self.zone = other.zone.clone().or(self.zone);
+        self.missing.retain(|word| !other.kept.contains(word));
+        self.kept.retain(|word| !other.missing.contains(word));
+        self.missing = self.missing.iter().chain(&other.missing).unique().cloned().collect();
+        self.kept = self.kept.iter().chain(&other.kept).unique().cloned().collect();
         self
     }
 
-    /// Returns whether the choice is `removed`, and nothing else.
-    pub fn is_removal(&self) -> bool {
+    /// Returns whether a description for queries can express the choice.
+    pub fn suits_queries(&self) -> bool {
         let mut others = self.clone();
-        others.remove(Flag::Removed);
-        self.has(Flag::Removed) && others.is_empty()
+        for flag in [Flag::Removed, Flag::AnyUnit, Flag::Capped, Flag::Person] {
+            others.remove(flag);
+        }
+        others.kind.is_none() && others.first_year.is_none() && others.flags == 0
+    }
+
+    pub(super) fn suits_jobs(&self) -> bool {
+        let has_limit = self.range.is_some() || self.row_limit.is_some() || self.has(Flag::Capped);
+        !has_limit && self.zone.is_none() && !self.has(Flag::Person)
+    }
+
+    /// Returns whether the owner confirms that the column identifies a person.
+    pub fn confirms_person(&self) -> bool {
+        self.has(Flag::Person)
+    }
+
+    /// Returns whether the owner has declared text as missing. The code `-99` also covers `-99.0`.
+    pub(super) fn declares(&self, text: &str) -> bool {
+        let is_zero =
+            |rest: &str| rest.strip_prefix(['.', ',']).is_some_and(|zeros| zeros.bytes().all(|byte| byte == b'0'));
+        self.missing.iter().any(|word| {
+            // `-99,000` can be a thousand times as much.
+            let is_same =
+                |rest: &str| rest.is_empty() || (rest.len() < 4 && is_zero(rest) && word.parse::<i64>().is_ok());
+            text.strip_prefix(word.as_str()).is_some_and(is_same)
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -177,6 +216,7 @@ impl ColumnChoice {
 
         let year = text.strip_prefix("years-from:").and_then(|year| year.parse().ok());
         let word = text.strip_prefix("missing:").filter(|word| !word.is_empty());
+        let range = text.strip_prefix("range:").and_then(|range| range.split_once(".."));
         let kind = text.parse().ok().filter(|kind| *kind != ValueType::Nested);
         let choice = Self {
             kind: (kind.map(ChosenType::Exactly)).or((text == "decimal").then_some(ChosenType::Decimal)),
@@ -184,6 +224,10 @@ impl ColumnChoice {
             date: find(&DATE_FORMS, text),
             first_year: year.filter(|year| (1000..=9900).contains(year)),
             missing: Vec::from_iter(word.map(str::to_owned)),
+            kept: Vec::from_iter(text.strip_prefix("keep:").filter(|word| !word.is_empty()).map(str::to_owned)),
+            range: range.and_then(|(least, most)| least.parse().ok().zip(most.parse().ok())),
+            row_limit: text.strip_prefix("rows:").and_then(|limit| limit.parse().ok()),
+            zone: text.strip_prefix("zone:").map(str::to_owned),
             flags: find(&FLAGS, text).map_or(0, |flag| 1 << flag as u8),
         };
         (!choice.is_empty()).then_some(choice)
@@ -233,6 +277,10 @@ impl fmt::Display for ColumnChoice {
         let flags = FLAGS.iter().filter(|(flag, _)| self.has(*flag));
         parts.extend(flags.map(|(_, name)| (*name).to_owned()));
         parts.extend(self.missing.iter().map(|word| format!("missing:{word}")));
+        parts.extend(self.kept.iter().map(|word| format!("keep:{word}")));
+        parts.extend(self.range.map(|(least, most)| format!("range:{least}..{most}")));
+        parts.extend(self.row_limit.map(|limit| format!("rows:{limit}")));
+        parts.extend(self.zone.iter().map(|zone| format!("zone:{zone}")));
         f.pad(&parts.join("+"))
     }
 }

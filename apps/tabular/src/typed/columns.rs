@@ -135,7 +135,10 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     let agreed = options.agreed.as_ref().map_or(&[][..], |schema| &schema.columns);
     let agreed_names: HashSet<String> = agreed.iter().map(|column| column.name.to_lowercase()).collect();
     let mut remembered = remembered_choices(options);
-    for name in options.columns.keys() {
+    for (name, choice) in &options.columns {
+        if !choice.suits_jobs() {
+            return Err(ImportError::QueryChoice(name.clone()));
+        }
         let folded = name.to_lowercase();
         if !unmatched.contains_key(&folded) && !agreed_names.contains(&folded) && !remembered.contains_key(&folded) {
             let (chosen, found) = (name.clone(), part.names.clone());

@@ -1,4 +1,4 @@
-//! The reasons why a table cannot be imported. None of them includes a value from a row.
+//! The reasons why a table cannot be imported. None of them includes a value from a row, apart from placeholders.
 
 use std::{fmt, io};
 
@@ -40,6 +40,12 @@ pub enum ImportError {
         /// The table's columns.
         found: Vec<String>,
     },
+    /// A choice applies only to a table for queries. Holds the column's name.
+    #[error("the choice for the column {0:?} applies only to a table for queries, because jobs read exact values")]
+    QueryChoice(String),
+    /// A refresh would empty the table.
+    #[error("the file has no rows, so jobs would read none. Export it again, unless you mean to empty the table")]
+    NoRows,
     /// The owner has left out every column.
     #[error("all columns are removed. Keep at least one")]
     AllRemoved,
@@ -164,7 +170,8 @@ pub struct Question {
     pub column: String,
     /// The path within a folder.
     pub part: Option<String>,
-    /// The first line that raises the question, or the row number in a workbook or Parquet file.
+    /// The first line that raises the question, or the row number in a workbook or Parquet file. It is 0 for a question
+    /// about the whole column.
     pub line: u64,
     /// Whole sentences, without any value.
     pub explanation: String,
@@ -205,15 +212,32 @@ pub enum QuestionKind {
     PartTypes,
     /// A value does not fit the column's type.
     Misfit,
+    /// A number or date often stands for a missing value.
+    Placeholder,
+    /// Text resembles numbers or dates.
+    Lookalikes,
+    /// A column that was empty now has values other than text.
+    NoLongerEmpty,
+    /// A description's range changes the column's sum.
+    Range,
+    /// People have more rows than a description allows.
+    RowLimit,
+    /// A description's time zone seems to put dates on the wrong day.
+    TimeZone,
+}
+
+impl Question {
+    /// Returns the column's name, and where the question arises.
+    pub fn place(&self) -> String {
+        let line = if self.line > 0 { format!(", line {}", self.line) } else { String::new() };
+        let part = self.part.as_ref().map(|part| format!(" of {part:?}")).unwrap_or_default();
+        format!("{:?}{line}{part}", self.column)
+    }
 }
 
 impl fmt::Display for Question {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "column {:?}, line {}", self.column, self.line)?;
-        if let Some(part) = &self.part {
-            write!(f, " of {part:?}")?;
-        }
-        write!(f, ": {} Correct the file, or choose:", self.explanation)?;
+        write!(f, "column {}: {} Correct the file, or choose:", self.place(), self.explanation)?;
         for (choice, meaning) in &self.choices {
             write!(f, "\n  {}  {meaning}", option(&self.column, &choice.to_string()))?;
         }
@@ -235,7 +259,7 @@ fn option(column: &str, choice: &str) -> String {
     format!("--column '{}'", value.replace('\'', r"'\''"))
 }
 
-fn list(questions: &[Question]) -> String {
+pub(crate) fn list(questions: &[Question]) -> String {
     let mut lines: Vec<String> = questions.iter().take(MAX_LISTED).map(Question::to_string).collect();
     if questions.len() > MAX_LISTED {
         lines.push(format!("Further columns that need a choice: {}.", questions.len() - MAX_LISTED));

@@ -15,13 +15,13 @@ use super::{
     renames::check_renames,
     report::{ColumnReport, NormalisationKind as Code, Normalisations, Report},
     schema::{Schema, SchemaColumn},
-    survey::Doubt,
+    survey::{Doubt, Verdict},
     value_type::ValueType,
 };
 use crate::wording::format_names;
 
 /// Must change whenever the same source and schema yield other rows, so that a refresh uploads all parts again.
-const FINGERPRINT_CONTEXT: &[u8] = b"cgs typed table 2";
+const FINGERPRINT_CONTEXT: &[u8] = b"cgs typed table 3";
 const NO_ROWS: &str = "The table has no rows, so jobs will read none, even if a previous version had some.";
 
 /// An inspected table, ready to be written.
@@ -114,7 +114,9 @@ impl Plan {
                 removed.push(column.name);
                 continue;
             }
-            let verdict = match doubt.map_or_else(|| column.survey.conclude(&column.name), Err) {
+            let confirmed =
+                |mut verdict: Verdict| verdict.doubt.take().filter(|_| !options.is_sample).map_or(Ok(verdict), Err);
+            let verdict = match doubt.map_or_else(|| column.survey.conclude(&column.name), Err).and_then(confirmed) {
                 Ok(verdict) => verdict,
                 Err(doubt) => {
                     let is_misfit = is_fixed && doubt.kind == QuestionKind::Misfit;
@@ -139,15 +141,10 @@ impl Plan {
                 kind: verdict.kind,
                 reading: verdict.reading,
                 unit: verdict.unit,
+                is_untyped: column.survey.is_untyped(),
             });
         }
-        if !misfits.is_empty() {
-            misfits.extend(questions);
-            return Err(ImportError::Misfits(misfits));
-        }
-        if !questions.is_empty() {
-            return Err(ImportError::Ambiguous(questions));
-        }
+        check_settled(misfits, questions)?;
         for (code, names, noun, rest) in [
             (Code::RemovedColumns, removed.as_slice(), "column", "left out"),
             (Code::IgnoredFiles, listing.skipped(), "file", "ignored"),
@@ -168,6 +165,9 @@ impl Plan {
             facts: *facts,
         });
         let rows = findings.parts.iter().map(|part| part.rows).sum();
+        if rows == 0 && agreed.is_some() && !options.allows_empty && !options.is_sample {
+            return Err(ImportError::NoRows);
+        }
         let mut changes = agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default();
         changes.extend((rows == 0).then(|| NO_ROWS.to_owned()));
         Ok(Self {
@@ -234,6 +234,15 @@ fn added_columns(schema: &Schema, options: &Options) -> BTreeSet<String> {
     let described: HashSet<String> = described.iter().map(|header| header.to_lowercase()).collect();
     let all = schema.columns().map(|(name, _)| name.to_lowercase()).chain(options.excluded.added.iter().cloned());
     all.filter(|name| !described.contains(name) && !schema.removed.contains_key(name)).collect()
+}
+
+/// Fails with the values that contradict the schema or a choice, followed by the open questions, if there are any.
+fn check_settled(mut misfits: Vec<Question>, questions: Vec<Question>) -> Result<(), ImportError> {
+    if !misfits.is_empty() {
+        misfits.extend(questions);
+        return Err(ImportError::Misfits(misfits));
+    }
+    if questions.is_empty() { Ok(()) } else { Err(ImportError::Ambiguous(questions)) }
 }
 
 fn ask(doubt: Doubt, column: String, chosen: &super::ColumnChoice, listing: &Listing) -> Question {

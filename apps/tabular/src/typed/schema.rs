@@ -45,6 +45,9 @@ pub(super) struct SchemaColumn {
     /// `None` until the column has had a number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unit: Option<Unit>,
+    /// Whether the column is text only because it has never had a value.
+    #[serde(default, rename = "untyped", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_untyped: bool,
 }
 
 /// The symbol that accompanies a column's numbers.
@@ -64,6 +67,7 @@ impl Schema {
             kind,
             reading: ColumnChoice::default(),
             unit: None,
+            is_untyped: false,
         });
         Self { columns: columns.collect(), ..Self::default() }
     }

@@ -8,7 +8,7 @@ mod times;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 pub(crate) use self::{
-    disguises::{is_placeholder_word, missing_code},
+    disguises::{CodeCensus, is_placeholder_word, missing_code},
     presumption::{Content, Numbers, max_odd_values},
 };
 use self::{numbers::NumberSurvey, times::TimeSurvey};
@@ -23,12 +23,15 @@ use super::{
 use crate::{
     Setting,
     values::{WrittenDay, is_missing_word},
+    wording::pluralise,
 };
 
 /// A column with numbers or dates and at most this many distinct words is never taken for text without a question.
 const FEW_WORDS: usize = 3;
 /// Number of varied text values after which a column with hardly any numbers or dates is no longer parsed.
 const CERTAIN_TEXTS: u64 = 10_000;
+/// The length of the example that a question gives.
+const MAX_SHAPE_CHARS: usize = 24;
 
 /// The position of a value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,6 +131,16 @@ impl Doubt {
             .or(Flag::KeepTotals, "Keep the row as data.")
     }
 
+    /// Asks whether `count` values that are `code` are missing.
+    fn placeholder(place: Place, code: &str, count: u64) -> Self {
+        let values = pluralise(count, "value is", "values are");
+        let explanation = format!("{values} {code}, which is often a code for a missing value.");
+        let choice = |kind: &str| format!("{kind}:{code}").parse::<ColumnChoice>().unwrap_or_default();
+        Self::new(QuestionKind::Placeholder, place, explanation)
+            .only(choice("keep"), "It is a real value.")
+            .or(choice("missing"), "Read it as missing.")
+    }
+
     fn misfit(place: Place, kind: impl std::fmt::Display) -> Self {
         let explanation = format!("The value does not fit the type {kind}.");
         Self::new(QuestionKind::Misfit, place, explanation)
@@ -142,6 +155,15 @@ pub(super) struct Verdict {
     pub(super) unit: Option<Unit>,
     pub(super) missing: u64,
     pub(super) normalisations: Normalisations,
+    /// A question about values that can be stored, but may mean something else.
+    pub(super) doubt: Option<Doubt>,
+}
+
+impl Verdict {
+    /// Records a question, unless the column already raises one.
+    fn ask(&mut self, doubt: Option<Doubt>) {
+        self.doubt = self.doubt.take().or(doubt);
+    }
 }
 
 /// What the survey has made of a value.
@@ -188,7 +210,11 @@ pub(crate) struct Survey {
     /// The hashes of the first distinct `others`.
     distinct_others: Vec<u64>,
     /// The number of `others` that resemble a number or date.
-    lookalikes: u64,
+    lookalikes: Occurrences,
+    /// The first of them, with 9 for each digit.
+    lookalike_shape: String,
+    /// Whether the agreed type is text only because the column has been empty.
+    was_untyped: bool,
     has_other_nonwords: bool,
     is_certainly_text: bool,
     pub(super) trimmed: u64,
@@ -208,7 +234,7 @@ pub(crate) struct Survey {
 impl Survey {
     pub(super) fn new(choice: &ColumnChoice, agreed: Option<&SchemaColumn>) -> Self {
         let mut reading = agreed.map(|agreed| agreed.reading.clone()).unwrap_or_default();
-        let kind = agreed.map(|agreed| agreed.kind);
+        let kind = agreed.filter(|agreed| !agreed.is_untyped).map(|agreed| agreed.kind);
         let implies_numbers = choice.number.is_some() || choice.has(Flag::AnyUnit);
         let implies_times = choice.date.is_some() || choice.first_year.is_some();
         let goal = match choice.kind {
@@ -228,8 +254,14 @@ impl Survey {
             goal,
             reading: reading.merged(choice),
             agreed: agreed.map(|agreed| (agreed.kind, agreed.unit)),
+            was_untyped: goal == Goal::Any && agreed.is_some(),
             ..Self::default()
         }
+    }
+
+    /// Returns whether neither a value nor the owner has decided the column's type.
+    pub(super) fn is_untyped(&self) -> bool {
+        self.goal == Goal::Any && self.filled == 0
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -250,7 +282,7 @@ impl Survey {
                 self.filled += 1;
                 self.kept_words += u64::from(matches!(cell, Cell::Typed(text) if is_missing_word(text)));
                 if self.is_certainly_text {
-                    self.lookalikes += u64::from(cell.text().is_some_and(is_lookalike));
+                    self.add_lookalike(cell, place);
                 } else if let Some(parsed) = self.add_typed(cell, place) {
                     return parsed;
                 } else {
@@ -283,7 +315,7 @@ impl Survey {
         let unit = self.agreed.and_then(|(_, unit)| unit);
         let numbers = self.numbers.get_or_insert_with(|| Box::new(NumberSurvey::new(unit)));
         numbers.add(cell, &readings, place, self.goal, &self.reading);
-        let day = cell.text().filter(|_| self.goal == Goal::Any).and_then(|text| numbers.dates.add(text));
+        let day = cell.text().filter(|_| self.goal == Goal::Any).and_then(|text| numbers.dates.add(text, place));
         Some(Parsed::Number(readings, day))
     }
 
@@ -294,7 +326,7 @@ impl Survey {
 
     fn add_other(&mut self, cell: Cell<'_>, place: Place) {
         self.others.add_if(true, place);
-        self.lookalikes += u64::from(cell.text().is_some_and(is_lookalike));
+        self.add_lookalike(cell, place);
         self.has_other_nonwords = self.has_other_nonwords || !cell.text().is_some_and(is_word);
         if self.distinct_others.len() <= FEW_WORDS {
             let mut hasher = DefaultHasher::new();
@@ -305,6 +337,16 @@ impl Survey {
             }
         } else if self.goal == Goal::Any && self.others.count >= CERTAIN_TEXTS {
             self.is_certainly_text = (self.filled - self.others.count) * 100 < self.filled;
+        }
+    }
+
+    fn add_lookalike(&mut self, cell: Cell<'_>, place: Place) {
+        if let Some(text) = cell.text().filter(|text| is_lookalike(text)) {
+            if self.lookalikes.count == 0 {
+                let hide = |c: char| if c.is_ascii_digit() { '9' } else { c };
+                self.lookalike_shape = text.chars().take(MAX_SHAPE_CHARS).map(hide).collect();
+            }
+            self.lookalikes.add_if(true, place);
         }
     }
 
@@ -336,7 +378,7 @@ impl Survey {
     /// Returns whether nearly all values resemble numbers or dates, whether or not they can be read.
     fn has_lookalikes(&self) -> bool {
         let (numbers, times) = self.typed();
-        (self.lookalikes + numbers + times) * 10 >= self.filled * 9
+        (self.lookalikes.count + numbers + times) * 10 >= self.filled * 9
     }
 
     pub(super) fn conclude(&self, name: &str) -> Result<Verdict, Doubt> {
@@ -347,6 +389,7 @@ impl Survey {
             unit: self.agreed.and_then(|(_, unit)| unit),
             missing: self.nulls + self.declared + self.null_markers,
             normalisations: Normalisations::default(),
+            doubt: None,
         };
         match self.family(0) {
             Family::Booleans => verdict.kind = ValueType::Boolean,
@@ -357,13 +400,20 @@ impl Survey {
             Family::Text if self.has_lookalikes() => {
                 let rest = "kept as text despite resembling numbers or dates, so jobs will compare the column \
                             alphabetically. If that is wrong, export it in a form such as 1.50 or 2025-01-31";
-                verdict.normalisations.values(Code::Lookalikes, self.lookalikes, rest);
+                verdict.normalisations.values(Code::Lookalikes, self.lookalikes.count, rest);
+                let explanation = format!(
+                    "Values of the form {:?} resemble numbers or dates, but cannot be read as such, so jobs would \
+                     compare them alphabetically. Numbers and dates need a form such as 1.50 or 2025-01-31.",
+                    self.lookalike_shape
+                );
+                verdict
+                    .ask(self.lookalikes.first().map(|place| Doubt::new(QuestionKind::Lookalikes, place, explanation)));
             }
             Family::Text => {}
             Family::Times => {
                 self.check_others("dates", self.numbers.as_ref().and_then(|numbers| numbers.first))?;
                 let times = self.times.as_deref().cloned().unwrap_or_default();
-                times.conclude(name, self.goal, &mut verdict)?;
+                times.conclude(self.goal, &mut verdict)?;
             }
             Family::Numbers => {
                 self.check_others("numbers", self.times.as_ref().and_then(|times| times.first))?;
@@ -372,6 +422,12 @@ impl Survey {
                     numbers.conclude(name, self.goal, self.agreed.map(|(kind, _)| kind), &mut verdict)?;
                 }
             }
+        }
+        if self.was_untyped && verdict.kind != ValueType::Text {
+            let explanation =
+                "The column was stored as text because it was empty, but its new values have another type.";
+            let doubt = Doubt::new(QuestionKind::NoLongerEmpty, Place::default(), explanation);
+            return Err(doubt.or(verdict.kind, "Change the type."));
         }
         self.report(name, &mut verdict);
         Ok(verdict)
@@ -497,7 +553,9 @@ fn is_lookalike(text: &str) -> bool {
     let is_number = |text| numbers::read(Cell::Written(text)).is_some();
     let is_unit = |text: &str| text.len() <= 3 && text.chars().all(char::is_alphabetic);
     let digits = text.trim_end_matches(char::is_alphabetic);
-    let has_unit_after = (2..=4).contains(&(text.len() - digits.trim_end().len())) && is_number(digits.trim_end());
+    let is_ordinal = ["st", "nd", "rd", "th"].iter().any(|ending| text.strip_prefix(digits) == Some(ending));
+    let has_unit_after =
+        (2..=4).contains(&(text.len() - digits.trim_end().len())) && !is_ordinal && is_number(digits.trim_end());
     let starts_typed = text.split_once(' ').is_some_and(|(first, rest)| {
         (is_unit(first) && is_number(rest)) || (first.contains(['-', '/', '.']) && read_time(first, None).is_ok())
     });

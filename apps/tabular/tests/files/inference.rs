@@ -64,16 +64,19 @@ fn d173_refresh_keeps_numbers_that_resemble_dates() {
 }
 
 #[test]
-fn d173_what_a_description_presumes_is_noted_for_jobs_with_the_choice_that_matches_it() {
+fn d173_what_a_description_presumes_is_a_question_for_jobs_with_the_choice_that_matches_it() {
     for (header, values, code, choice, expected) in [
         ("age", ["-99", "41"], Code::PossibleMissing, "missing:-99", ["", "41"]),
         ("left", ["9999-12-31", "2025-01-31"], Code::PossibleMissing, "missing:9999-12-31", ["", "2025-01-31"]),
         ("seen", ["1738281600", "1738368000"], Code::PossibleDates, "unix-seconds", ["2025-01-31", "2025-02-01"]),
     ] {
         let file = people(header, &values);
-        let found = plan(&upload(&file), &Options::default()).unwrap();
+        let found = plan(&upload(&file), &Options { is_sample: true, ..Options::default() }).unwrap();
         assert_eq!(counts(&found).into_iter().map(|(code, _)| code).collect::<Vec<_>>(), [code]);
-        assert!(found.report().to_string().contains(choice.trim_end_matches("9999-12-31")));
+        let offered = questions(refusal(&file, &Options::default())).remove(0).choices;
+        assert_eq!(offered[0].0.to_string(), choice);
+        let kept = plan(&upload(&file), &choices(&format!("{header}={}", offered[1].0))).unwrap();
+        assert!(plan(&upload(&file), &after(&kept, "")).is_ok(), "the answer holds for a refresh");
         let [jobs, queries] = both(&file, &format!("{header}={choice}"), 2);
         assert_eq!(jobs.iter().map(|value| value.trim_end_matches("T00:00:00")).collect::<Vec<_>>(), expected);
         assert_eq!(queries, expected);
@@ -186,12 +189,14 @@ fn d173_subtotals_are_never_kept_silently() {
 }
 
 #[test]
-fn d173_codes_for_missing_values_are_noted_in_any_notation_and_in_a_refresh() {
-    for (usual, code) in [("41", "-99"), ("20250131", "99991231")] {
+fn d173_codes_for_missing_values_are_a_question_in_any_notation_and_in_a_refresh() {
+    for (usual, code) in [("41", "-99"), ("41.5", "-99.0"), ("20250131", "99991231")] {
         let first = plan(&upload(people("v", &[usual])), &Options::default()).unwrap();
         for options in [Options::default(), after(&first, "")] {
-            let found = plan(&upload(people("v", &[usual, code])), &options).unwrap();
-            assert!(counts(&found).contains(&(Code::PossibleMissing, 60)), "{code}");
+            let file = people("v", &[usual, code]);
+            let answer = questions(refusal(&file, &options)).remove(0).choices.remove(0).0;
+            let found = plan(&upload(&file), &Options { columns: [("v".into(), answer)].into(), ..options }).unwrap();
+            assert_eq!(found.report().columns[1].missing, Some(60), "{code}");
         }
     }
 }

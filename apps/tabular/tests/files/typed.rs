@@ -446,7 +446,14 @@ fn quoting_is_tracked_for_each_field_of_a_long_file() {
 }
 
 #[test]
-fn text_that_resembles_numbers_or_dates_is_noted() {
+fn text_that_resembles_numbers_or_dates_is_a_question() {
+    let sample = |file: &str| {
+        let options = Options { header: Some(vec!["key".into(), "v".into()]), ..Options::default() };
+        let asked = plan(&upload(column(file)), &options).err().map(|why| questions(why).remove(0).kind);
+        let found = counts(&plan(&upload(column(file)), &Options { is_sample: true, ..options }).unwrap());
+        assert_eq!(asked, (!found.is_empty()).then_some(Kind::Lookalikes));
+        found
+    };
     for (file, noted) in [
         ("1.50 EUR|1 200,00 EUR", 2),
         ("CHF 1.50|CHF 20.00", 2),
@@ -455,15 +462,14 @@ fn text_that_resembles_numbers_or_dates_is_noted() {
         ("2025-01-31 10:00 PST", 1),
         ("P17|P18", 0),
         ("12B|7A", 0),
+        ("1st|2nd|3rd", 0),
         ("12 Main St|1.50 EUR", 0),
     ] {
-        let found = text_plan(file, "");
-        assert_eq!(counts(&found), Vec::from_iter((noted > 0).then_some((Code::Lookalikes, noted))), "{file}");
+        assert_eq!(sample(file), Vec::from_iter((noted > 0).then_some((Code::Lookalikes, noted))), "{file}");
         assert_eq!(counts(&text_plan(file, "v=text")), []);
     }
     let long: Vec<String> = (0..20_000).map(|amount| format!("{amount} EUR")).collect();
-    let found = text_plan(&long.join("|"), "");
-    assert_eq!(counts(&found), [(Code::Lookalikes, 20_000)]);
+    assert_eq!(sample(&long.join("|")), [(Code::Lookalikes, 20_000)]);
 }
 
 #[test]

@@ -114,8 +114,7 @@ pub fn merge_choices(choices: impl IntoIterator<Item = (String, ColumnChoice)>) 
 
 /// Says where a question arises and why, without the options that answer it.
 pub fn describe_question(question: &Question) -> String {
-    let part = question.part.as_ref().map(|part| format!(" of {part:?}")).unwrap_or_default();
-    format!("Column {:?}, line {}{part}: {}", question.column, question.line, question.explanation)
+    format!("Column {}: {}", question.place(), question.explanation)
 }
 
 /// Converts an error of the importer to one that names the file, and the options that settle it.
@@ -128,7 +127,8 @@ pub fn to_cli_error(why: &ImportError, original: &Original) -> TaskError {
 pub fn sample(path: &Path, columns: Option<&[SharedColumn]>, to: &Path, reporter: &Reporter) -> Result<PathBuf> {
     let original = Original::from_path(path, true)?;
     let agreed = columns.map(schema_of).transpose()?;
-    let options = Options { agreed, hidden: Some(tabular::HiddenChoice::Include), ..Options::default() };
+    let options =
+        Options { agreed, hidden: Some(tabular::HiddenChoice::Include), is_sample: true, ..Options::default() };
     let work = InterruptibleWork::default();
     let table = ImportedTable::read(original.clone(), &options, &work).map_err(|why| to_cli_error(&why, &original))?;
     reporter.note(format!("{}: {}", path.display(), table.plan.report()));

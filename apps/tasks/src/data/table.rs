@@ -6,7 +6,10 @@ mod suggestion;
 
 use std::io::{self, Write};
 
-use tabular::{ConversionSummary, FileError, Source, Table, convert, convert_again, convert_leaving_out};
+use tabular::{
+    ConversionSummary, FileError, Misfits, Source, Table, convert, convert_again, convert_leaving_out,
+    typed::QuestionKind,
+};
 
 use super::{
     Original,
@@ -38,13 +41,33 @@ pub struct CheckedTable {
     pub gives_consent: bool,
 }
 
+/// What the owner accepts in a file that does not fit its description.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tolerance {
+    Nothing,
+    /// Invalid values are omitted, and any number of values can be capped.
+    Misfits,
+    /// The owner has also seen the file's questions, and keeps the values as the description reads them.
+    Doubts,
+}
+
+impl Tolerance {
+    /// Fails if a question is still open.
+    fn check(self, report: ConversionSummary) -> Result<ConversionSummary, FileError> {
+        let mut open = Misfits::default();
+        open.questions.clone_from(&report.questions);
+        open.questions.retain(|question| self == Self::Nothing || question.kind != QuestionKind::Range);
+        if self == Self::Doubts || open.questions.is_empty() { Ok(report) } else { Err(FileError::Misfits(open)) }
+    }
+}
+
 impl CheckedTable {
-    /// Converts the rows without storing them. Values that do not match the description are omitted if `leaves_out` is set,
-    /// and are an error otherwise.
-    pub async fn new(description: Table, original: Original, leaves_out: bool) -> Result<Result<Self, FileError>> {
+    /// Converts the rows without storing them. The inner error is a problem that the owner can settle.
+    pub async fn new(description: Table, original: Original, tolerance: Tolerance) -> Result<Result<Self, FileError>> {
         InterruptibleWork::run(move |work| {
-            let source = original.open();
+            let (source, leaves_out) = (original.open(), tolerance != Tolerance::Nothing);
             let report = source.and_then(|source| write(&description, leaves_out, source, io::sink(), work));
+            let report = report.and_then(|report| tolerance.check(report));
             Ok(report.map(|report| Self { description, original, report, keeps_key: false, gives_consent: false }))
         })
         .await
@@ -100,7 +123,7 @@ pub fn to_cli_error(why: FileError, from: &IoLocation, to: &IoLocation) -> TaskE
     let note = match why {
         FileError::Read(why) => return from.error_mapper()(why),
         FileError::Write(why) => return to.error_mapper()(why),
-        FileError::Misfits(misfits) => {
+        FileError::Misfits(misfits) if misfits.total > 0 || !misfits.excessive.is_empty() => {
             note.text("\n").hint(Hint::CorrectFile { has_changes: !misfits.excessive.is_empty() })
         }
         _ => note,

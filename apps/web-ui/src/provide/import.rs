@@ -49,6 +49,7 @@ struct ImportFields {
     encoding: String,
     hidden: String,
     is_unquoted: bool,
+    allows_empty: bool,
     shares_columns: bool,
     /// Whether to share which columns are complete, or `None` to keep the current list.
     completeness: Option<bool>,
@@ -69,6 +70,7 @@ impl ImportFields {
             encoding: text("encoding"),
             hidden: text("hidden-cells"),
             is_unquoted: value_of(form, "unquoted").is_some(),
+            allows_empty: value_of(form, "allow-empty").is_some(),
             shares_columns: value_of(form, "share-columns").is_some(),
             completeness: match (value_of(form, "share-completeness"), value_of(form, "keep-completeness")) {
                 (Some(_), _) => Some(true),
@@ -92,6 +94,7 @@ impl ImportFields {
             encoding: given(&self.encoding),
             hidden: self.hidden.parse().ok(),
             is_unquoted: self.is_unquoted,
+            allows_empty: self.allows_empty,
             ..Options::default()
         })
     }
@@ -319,6 +322,7 @@ fn locate(setting: Setting) -> Option<&'static str> {
         Setting::Sheet => "Enter its name under “Sheet”.",
         Setting::Encoding => "Choose it under “Character encoding”.",
         Setting::Unquoted => "If the file never quotes its values, select “Quotation marks are ordinary characters”.",
+        Setting::AllowEmpty => "For that, select “A file without rows empties the table”.",
         Setting::Raw => "To store the file without importing it, choose it again and see “More options”.",
         _ => return None,
     })

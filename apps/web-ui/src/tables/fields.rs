@@ -194,6 +194,7 @@ impl TableFields {
             sheet: self.sheet.clone(),
             encoding: self.file.encoding.clone(),
             columns,
+            answers: std::collections::BTreeMap::new(),
         };
         table.check().map_err(|why| format!("{why}."))?;
         Ok(table)

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tabular::{FileError, HiddenCells, Misfit, Misfits, Reason, Setting, TableWarning};
+use tabular::{FileError, HiddenCells, Misfit, Misfits, Reason, Setting};
 
 use crate::uploads::disk_refusal;
 use crate::{
@@ -15,8 +15,8 @@ pub(super) struct Problem {
     pub(super) text: String,
     /// The first few values that do not match the description.
     pub(super) misfits: Vec<Misfit>,
-    /// Warnings for columns in which too many values fall outside the description and would be changed.
-    pub(super) excessive: Vec<TableWarning>,
+    /// What the description would do to the values, where that could make a figure wrong.
+    pub(super) excessive: Vec<String>,
 }
 
 /// A group of values in one column that fail to match the description for the same reason.
@@ -24,6 +24,11 @@ pub(super) struct MisfitGroup<'a> {
     pub(super) column: &'a str,
     pub(super) lines: String,
     pub(super) reason: String,
+}
+
+fn changes(misfits: &Misfits) -> Vec<String> {
+    let questions = misfits.questions.iter().map(tasks::data::import::describe_question);
+    misfits.excessive.iter().map(ToString::to_string).chain(questions).collect()
 }
 
 impl Problem {
@@ -51,24 +56,30 @@ impl Problem {
     /// Fails on disk I/O errors, which the user cannot fix in the form.
     pub(super) fn from_file_error(why: FileError, file: &str) -> Result<Self, Refusal> {
         match why {
-            FileError::Misfits(Misfits { total: 0, excessive, .. }) => Ok(Self {
-                excessive,
+            FileError::Misfits(misfits) if misfits.total == 0 && misfits.excessive.is_empty() => Ok(Self {
+                excessive: changes(&misfits),
+                ..Self::new(format!(
+                    "Some values in {file} could make figures wrong. Correct the file or the description."
+                ))
+            }),
+            FileError::Misfits(misfits) if misfits.total == 0 => Ok(Self {
+                excessive: changes(&misfits),
                 ..Self::new(format!(
                     "More values in {file} fall outside the description than outliers or rare values would explain."
                 ))
             }),
-            FileError::Misfits(Misfits { first, total, excessive, .. }) => {
-                let total = count(total);
+            FileError::Misfits(misfits) => {
+                let (total, excessive) = (count(misfits.total), changes(&misfits));
                 let values = if total == "1" { "value" } else { "values" };
                 Ok(Self {
                     text: format!("The description does not match {total} {values} in {file}."),
-                    misfits: first,
+                    misfits: misfits.first,
                     excessive,
                 })
             }
             FileError::MissingColumn { missing, .. } => Ok(Self::new(format!(
                 "The column {missing:?} is missing from {file}. The file must contain every column in the \
-                 description."
+                 description, unless you remove the column under “Widen the description”."
             ))),
             FileError::HiddenCells(cells) => Ok(Self::new(ask_about_hidden(file, &cells))),
             FileError::Write(why) => Err(disk_refusal(&why)),

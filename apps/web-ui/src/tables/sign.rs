@@ -121,7 +121,9 @@ pub(super) async fn check_file(
     file: &Arc<PendingUpload>,
     leaves_out: bool,
 ) -> Result<Result<CheckedTable, Problem>> {
-    let checked = CheckedTable::new(table, file.original(), leaves_out).await;
+    let tolerance =
+        if leaves_out { tasks::data::table::Tolerance::Doubts } else { tasks::data::table::Tolerance::Nothing };
+    let checked = CheckedTable::new(table, file.original(), tolerance).await;
     match checked.map_err(failed)? {
         Ok(table) => Ok(Ok(table)),
         Err(why) => Problem::from_file_error(why, &file.name).map(Err),

@@ -28,8 +28,8 @@ DAY = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
 FOR_FILES = {"from", "written", "timeZone", "missing"}
 """Members of columns that say what they are called and how they are written in the owner's files."""
-OPTIONAL_FIELDS = {"mostRows", "sheet", "encoding"}
-"""The sheet and the encoding only say how the owner's files are read."""
+OPTIONAL_FIELDS = {"mostRows", "sheet", "encoding", "answers"}
+"""The last three only say how the owner's files are read."""
 MATCHING_RULES: dict[str, tuple[object, ...]] = {
     "gmail": (False, True),
     "case": ("ignore", "keep"),

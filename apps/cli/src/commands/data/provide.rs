@@ -10,12 +10,15 @@ use client::ClientError;
 use itertools::Itertools;
 use process::signals::stop_requested;
 use serde_json::{Value, json};
-use tabular::{HiddenCells, HiddenChoice, typed::ColumnChoice};
+use tabular::{
+    HiddenCells, HiddenChoice,
+    typed::{ColumnChoice, Question},
+};
 use tasks::{
     agreement::purpose::Purpose,
     data::{
         Original, column_check,
-        import::parse_choice,
+        import::{describe_question, parse_choice},
         owner_store::ProfileStore,
         provide::{
             self, Content, CurrentData, Destination, Handling, Provided, Relocation, Request, Source, Wish, read_ahead,
@@ -25,7 +28,7 @@ use tasks::{
         tables::data_name,
         trusted_hosts::TrustedHosts,
     },
-    error::{Result, TaskError, argument, bail},
+    error::{Result, TaskError, argument, bail, usage},
     files,
     jobs::AffectedJob,
 };
@@ -81,8 +84,7 @@ pub(crate) struct ProvideArgs {
     #[arg(long, value_name = "omit|include")]
     hidden_cells: Option<HiddenChoice>,
 
-    /// Say how to read a column, as in amount=text, price=decimal-comma, paid=day-first or ssn=removed; can be repeated.
-    /// A table for queries takes only `removed`
+    /// Say how to read a column, as in amount=text, age=missing:-99, paid=day-first or ssn=removed; can be repeated
     #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
     columns: Vec<(String, ColumnChoice)>,
 
@@ -128,7 +130,7 @@ impl ProvideArgs {
     fn is_for_jobs(&self, current: &CurrentData) -> bool {
         let is_for_queries =
             self.queries.is_given() || current.table.is_some() || current.purpose == Some(Purpose::Queries);
-        self.jobs.is_given() || self.columns.iter().any(|(_, choice)| !(is_for_queries && choice.is_removal()))
+        self.jobs.is_given() || self.columns.iter().any(|(_, choice)| !(is_for_queries && choice.suits_queries()))
     }
 
     fn wish(&self, current: &CurrentData) -> Wish {
@@ -192,7 +194,7 @@ async fn send_all(args: &ProvideArgs, name: &str, source: Source, session: &Sess
         }
         if args.queries.is_given() && args.is_for_jobs(current) {
             return Err(argument!(
-                "for a table for queries, --column can only remove a column. Use --description instead"
+                "for a table for queries, --column chooses neither types nor rows. Use --description instead"
             ));
         }
         current.handling(args.wish(current), false).map_err(|why| {
@@ -294,6 +296,20 @@ async fn read(
             }
             Ok((Content::Raw(source), has_warnings.then_some(CONFIRMATION)))
         }
+    }
+}
+
+fn ask(question: &Question, context: &Context) -> Result<ColumnChoice> {
+    let listed = question.choices.iter().zip(1..);
+    let listed: String =
+        listed.map(|((choice, meaning), number)| format!("\n  {number}. {meaning} ({choice})")).collect();
+    context.note(format!("{}{listed}", describe_question(question)));
+    let answer = confirmation::ask_line("type a number or a choice, or press Enter to stop:")?.unwrap_or_default();
+    let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+    match index.and_then(|index| question.choices.get(index)) {
+        Some((choice, _)) => Ok(choice.clone()),
+        None if answer.is_empty() => bail!("nothing was provided"),
+        None => answer.parse().map_err(|why| usage!("nothing was provided: {why}")),
     }
 }
 

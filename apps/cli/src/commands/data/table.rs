@@ -109,7 +109,11 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let place = from.clone();
     let proposed = table.clone();
     match InterruptibleWork::run(move |work| dry_run(&proposed, &place, recorded, &args, work)).await? {
-        Ok(report) => print_report(&report.with_warnings(found.warnings()), context),
+        Ok(report) => {
+            let report = report.with_warnings(found.warnings());
+            print_report(&report, context);
+            context.warn_each(report.questions.iter().map(tasks::data::import::describe_question));
+        }
         Err(why) => {
             context.warn_each(found.warnings().iter().map(describe_warning));
             context.note(format!("warning: there is no import report: {why}"));

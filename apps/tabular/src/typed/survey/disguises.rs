@@ -2,14 +2,14 @@
 
 use jiff::{Timestamp, tz::TimeZone};
 
-use super::Place;
+use super::{Doubt, Occurrences, Place, Verdict};
 use crate::{
     DateForm, Setting,
     guess::{topics, vocabulary},
     typed::{
-        choice::ColumnChoice,
-        error::column_choice,
-        report::{NormalisationKind as Code, Normalisations},
+        choice::{ChosenType, ColumnChoice},
+        error::{QuestionKind, column_choice},
+        report::NormalisationKind as Code,
     },
     values::{ExactNumber, WrittenDay, is_missing_word},
 };
@@ -49,10 +49,12 @@ const SUM_TOLERANCE: f64 = 1e-4;
 const FIRST_RECENT_YEAR: i32 = 2000;
 /// The number of values that are no dates, beyond those that are, after which a column's numbers are no longer tried.
 const MAX_FAILURES: u64 = 100;
+/// The number of different placeholder dates that are counted in a column.
+const MAX_SPELLINGS: usize = 8;
 
 /// Returns whether text commonly stands for a missing date or number.
 pub(crate) fn is_placeholder_word(text: &str) -> bool {
-    WORDS.iter().any(|word| word.eq_ignore_ascii_case(text)) || is_missing_word(text) || text.starts_with("0000-00-00")
+    WORDS.iter().any(|word| word.eq_ignore_ascii_case(text)) || is_missing_word(text)
 }
 
 /// Returns the code that a number such as `-99.0` is, if it is one that commonly stands for a missing value.
@@ -67,24 +69,97 @@ pub(in crate::typed) struct Sum {
     pub(in crate::typed) has_subtotals: bool,
 }
 
-/// Notes the dates that databases use for a missing one.
-pub(super) fn report_placeholders(name: &str, count: u64, notes: &mut Normalisations) {
-    let rest = format!(
-        "kept despite being 9999-12-31, 1900-01-01 or another code for \"never\" or \"unknown\". To read one as missing, \
-         use {}",
-        column_choice(name, "missing:DATE")
-    );
-    notes.count(Code::PossibleMissing, count, "date", rest);
-    notes.suggests(Code::PossibleMissing, Setting::Column);
+/// Asks about a value that often stands for a missing one, unless the owner has kept it.
+fn ask_about_code(code: &str, found: Occurrences, verdict: &mut Verdict) {
+    if let Some(place) = found.first().filter(|_| !verdict.reading.kept.iter().any(|kept| kept == code)) {
+        let rest = format!("{code}, which is often a code for a missing value");
+        verdict.normalisations.values(Code::PossibleMissing, found.count, rest);
+        verdict.ask(Some(Doubt::placeholder(place, code, found.count)));
+    }
+}
+
+/// Counts each spelling of the dates that databases use for a missing one.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PlaceholderDates(Vec<(String, Occurrences)>);
+
+impl PlaceholderDates {
+    pub(super) fn add(&mut self, text: &str, place: Place) {
+        // A `+` would end the choice that declares the value.
+        if self.0.len() < MAX_SPELLINGS && !text.contains('+') && self.0.iter().all(|(known, _)| known != text) {
+            self.0.push((text.to_owned(), Occurrences::default()));
+        }
+        for (known, found) in &mut self.0 {
+            found.add_if(known == text, place);
+        }
+    }
+
+    pub(super) fn ask(&self, verdict: &mut Verdict) {
+        for (text, found) in &self.0 {
+            ask_about_code(text, *found, verdict);
+        }
+    }
+}
+
+/// Finds the numbers that stand for a missing value.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CodeCensus {
+    /// The values that equal each of the [`MISSING_CODES`].
+    codes: [Occurrences; MISSING_CODES.len()],
+    /// The smallest and largest of the other values.
+    extremes: Option<(f64, f64)>,
+}
+
+impl CodeCensus {
+    /// Adds a number whose place does not matter. A code has no symbol.
+    pub(crate) fn add(&mut self, value: f64, has_symbol: bool) {
+        self.add_at(value, has_symbol, Place::default());
+    }
+
+    fn add_at(&mut self, value: f64, has_symbol: bool, place: Place) {
+        let mut codes = MISSING_CODES.into_iter().zip(&mut self.codes);
+        if let Some((_, found)) = codes.find(|(code, _)| f64::from(*code) == value && !has_symbol) {
+            found.add_if(true, place);
+        } else {
+            let (least, most) = self.extremes.unwrap_or((value, value));
+            self.extremes = Some((least.min(value), most.max(value)));
+        }
+    }
+
+    /// Returns each code that lies far from the other values, and where it occurs.
+    fn apart(&self) -> impl Iterator<Item = (i32, Occurrences)> {
+        let is_apart = |code: i32, (least, most): (f64, f64)| match code {
+            // -1, 0 and 1 form an ordinary scale.
+            -1 => least >= 0.0 && most > 1.0,
+            ..0 => f64::from(code) < least.min(0.0) * CODE_DISTANCE,
+            _ => f64::from(code) > most.max(0.0) * CODE_DISTANCE,
+        };
+        let codes = MISSING_CODES.into_iter().zip(self.codes);
+        codes.filter(move |(code, found)| found.count > 0 && self.extremes.is_some_and(|ends| is_apart(*code, ends)))
+    }
+
+    /// Returns each such code, and whether it is likely to be no real value.
+    pub(super) fn missing_codes(&self, name: &str) -> Vec<(i32, bool)> {
+        let is_price = topics::suggests_price(name);
+        self.apart().map(|(code, _)| (code, !(DOUBTFUL_CODES.contains(&code) || (code > 0 && is_price)))).collect()
+    }
+
+    pub(super) fn ask(&self, verdict: &mut Verdict) {
+        for (code, found) in self.apart() {
+            ask_about_code(&code.to_string(), found, verdict);
+        }
+    }
+
+    /// Returns the question about the first code that is not among those `kept`.
+    pub(in crate::typed) fn doubt(&self, kept: &[String]) -> Option<Doubt> {
+        let (code, found) = self.apart().find(|(code, _)| !kept.contains(&code.to_string()))?;
+        Some(Doubt::placeholder(found.place, &code.to_string(), found.count))
+    }
 }
 
 /// The magnitudes of a column's numbers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Spread {
-    /// The number of values that equal each of the [`MISSING_CODES`].
-    codes: [u64; MISSING_CODES.len()],
-    /// The smallest and largest of the other values.
-    extremes: Option<(f64, f64)>,
+    pub(super) codes: CodeCensus,
     /// The sum of the current part's values, and the number of those that are not zero.
     sum: (f64, u64),
     last: (f64, Place),
@@ -93,13 +168,7 @@ pub(super) struct Spread {
 impl Spread {
     pub(super) fn add(&mut self, number: &ExactNumber, place: Place) {
         let value = number.approximate();
-        let mut codes = MISSING_CODES.into_iter().zip(&mut self.codes);
-        if let Some((_, count)) = codes.find(|(code, _)| f64::from(*code) == value && number.symbol.is_none()) {
-            *count += 1;
-        } else {
-            let (least, most) = self.extremes.unwrap_or((value, value));
-            self.extremes = Some((least.min(value), most.max(value)));
-        }
+        self.codes.add_at(value, number.symbol.is_some(), place);
         let (sum, terms) = if self.last.1.part == place.part { self.sum } else { (0.0, 0) };
         (self.sum, self.last) = ((sum + value, terms + u64::from(value != 0.0)), (value, place));
     }
@@ -113,31 +182,6 @@ impl Spread {
         let is_sum = (sum - last - levels * last).abs() < last.abs() * SUM_TOLERANCE;
         (is_sum && last_place == place && terms > MIN_TERMS).then_some(Sum { is_certain, has_subtotals: levels > 1.0 })
     }
-
-    /// Returns each code that lies far from the other values, how often it occurs, and whether it is likely to be no
-    /// real value.
-    pub(super) fn missing_codes(&self, name: &str) -> impl Iterator<Item = (i32, u64, bool)> {
-        let is_apart = |code: i32, (least, most): (f64, f64)| match code {
-            // -1, 0 and 1 form an ordinary scale.
-            -1 => least >= 0.0 && most > 1.0,
-            ..0 => f64::from(code) < least.min(0.0) * CODE_DISTANCE,
-            _ => f64::from(code) > most.max(0.0) * CODE_DISTANCE,
-        };
-        let is_price = topics::suggests_price(name);
-        MISSING_CODES.into_iter().zip(self.codes).filter_map(move |(code, count)| {
-            let is_doubtful = DOUBTFUL_CODES.contains(&code) || (code > 0 && is_price);
-            (count > 0 && is_apart(code, self.extremes?)).then_some((code, count, !is_doubtful))
-        })
-    }
-
-    pub(super) fn report(&self, name: &str, notes: &mut Normalisations) {
-        for (code, count, _) in self.missing_codes(name) {
-            let declare = column_choice(name, &format!("missing:{code}"));
-            let rest = format!("{code}, which is often a code for a missing value. To read it as one, use {declare}");
-            notes.values(Code::PossibleMissing, count, rest);
-            notes.suggests(Code::PossibleMissing, Setting::Column);
-        }
-    }
 }
 
 /// Counts the numbers that can be dates.
@@ -146,14 +190,14 @@ pub(super) struct DateCensus {
     /// The format of the first such number, which is `None` for `20250131`.
     form: Option<DateForm>,
     dates: u64,
-    pub(super) placeholders: u64,
+    pub(super) placeholders: PlaceholderDates,
     failures: u64,
     years: Option<(i32, i32)>,
 }
 
 impl DateCensus {
     /// Returns the date that a number can stand for.
-    pub(super) fn add(&mut self, text: &str) -> Option<WrittenDay> {
+    pub(super) fn add(&mut self, text: &str, place: Place) -> Option<WrittenDay> {
         let day = (self.failures <= self.dates + MAX_FAILURES).then(|| as_date(text)).flatten();
         // The first number can be the odd one.
         if self.dates == 1 && day.is_some_and(|day| day.form != self.form) {
@@ -165,7 +209,9 @@ impl DateCensus {
         };
         let (first, last) = self.years.unwrap_or((day.year, day.year));
         (self.form, self.dates) = (day.form, self.dates + 1);
-        self.placeholders += u64::from(day.is_placeholder());
+        if day.is_placeholder() {
+            self.placeholders.add(text, place);
+        }
         self.years = Some((first.min(day.year), last.max(day.year)));
         Some(day)
     }
@@ -196,13 +242,20 @@ impl DateCensus {
         (is_likely || is_recent).then_some((form, is_likely))
     }
 
-    pub(super) fn report(&self, name: &str, notes: &mut Normalisations) {
-        if let Some((form, _)) = self.presume(name, 0).filter(|_| !vocabulary::suggests_any_ids(name)) {
-            let choice = column_choice(name, &ColumnChoice::dates(form).to_string());
-            let text = format!("The numbers could be {}. To read them as such, use {choice}.", form.meaning());
-            notes.state(Code::PossibleDates, self.dates, text);
-            notes.suggests(Code::PossibleDates, Setting::Column);
-        }
+    /// Notes numbers that could be dates, and asks about those that are likely to be. `numbers` keeps them as they are.
+    pub(super) fn report(&self, name: &str, numbers: Option<(ChosenType, Place)>, verdict: &mut Verdict) {
+        let Some((form, is_likely)) = self.presume(name, 0).filter(|_| !vocabulary::suggests_any_ids(name)) else {
+            return;
+        };
+        let choice = column_choice(name, &ColumnChoice::dates(form).to_string());
+        let text = format!("The numbers could be {}. To read them as such, use {choice}.", form.meaning());
+        verdict.normalisations.state(Code::PossibleDates, self.dates, text);
+        verdict.normalisations.suggests(Code::PossibleDates, Setting::Column);
+        verdict.ask(numbers.filter(|_| is_likely).map(|(numbers, place)| {
+            Doubt::new(QuestionKind::SpreadsheetDates, place, format!("The numbers could be {}.", form.meaning()))
+                .only(numbers, "Read the values as numbers.")
+                .or(ColumnChoice::dates(form), "Read the values as dates.")
+        }));
     }
 }
 

@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 
 use super::{
     Doubt, Goal, Numbers, Occurrences, Place, Verdict,
-    disguises::{DateCensus, Spread, Sum, report_placeholders},
+    disguises::{DateCensus, Spread, Sum},
 };
 use crate::{
     DateForm, NumberForm, Reason, Setting,
@@ -235,7 +235,7 @@ impl NumberSurvey {
             let rest = format!("read as a date such as 20250131. To keep the numbers, use {keep}");
             verdict.normalisations.values(Code::DateOrder, self.finite, rest);
             verdict.normalisations.suggests(Code::DateOrder, Setting::Column);
-            report_placeholders(name, self.dates.placeholders, &mut verdict.normalisations);
+            self.dates.placeholders.ask(verdict);
             return Ok(());
         }
         let (form, fit) = self.choose_form(&verdict.reading)?;
@@ -266,8 +266,13 @@ impl NumberSurvey {
         }
         verdict.unit = self.unit;
         self.report(form, fit, notes);
-        self.dates.report(name, notes);
-        fit.spread.report(name, notes);
+        self.dates.report(
+            name,
+            self.first.filter(|_| goal == Goal::Any).map(|place| (self.number_choice(), place)),
+            verdict,
+        );
+        fit.spread.codes.ask(verdict);
+        let notes = &mut verdict.normalisations;
         if kind != ValueType::Integer && fit.places.is_some_and(|(least, most)| least < most) {
             let rest = format!(
                 "written with zeros at the end of the decimals, and no longer distinct from the same number with \
@@ -310,7 +315,7 @@ impl NumberSurvey {
             forms: fitting().map(|(form, _)| form).take(count).collect(),
             evident_form: fitting().map(|(form, _)| form).exactly_one().ok(),
             dates: self.dates.presume(name, odd),
-            missing_codes: fit.spread.missing_codes(name).map(|(code, _, is_likely)| (code, is_likely)).collect(),
+            missing_codes: fit.spread.codes.missing_codes(name),
         })
     }
 

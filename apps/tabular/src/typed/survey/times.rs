@@ -1,6 +1,6 @@
 //! Finds the order of day, month and year, and the type that keeps all of a column's dates and times.
 
-use super::{Content, Doubt, Goal, Occurrences, Place, Verdict, disguises::report_placeholders, max_odd_values};
+use super::{Content, Doubt, Goal, Occurrences, Place, Verdict, disguises::PlaceholderDates, max_odd_values};
 use crate::{
     DateForm,
     typed::{
@@ -38,6 +38,7 @@ pub(super) struct TimeSurvey {
     dotted: Occurrences,
     /// The number of dates such as `9999-12-31`.
     placeholders: u64,
+    spellings: PlaceholderDates,
     fits: [FormFit; 3],
 }
 
@@ -95,7 +96,10 @@ impl TimeSurvey {
                 }
             }
         }
-        self.placeholders += u64::from(days.iter().flatten().next()?.is_placeholder());
+        if days.iter().flatten().next()?.is_placeholder() {
+            self.placeholders += 1;
+            self.spellings.add(text, place);
+        }
         self.first.get_or_insert(place);
         self.count += 1;
         if let [Some(day_first), Some(month_first), _] = days
@@ -137,7 +141,7 @@ impl TimeSurvey {
         Some(Content::Dates { form, is_ambiguous: form.is_none() && self.ambiguous.count > 0 })
     }
 
-    pub(super) fn conclude(&self, name: &str, goal: Goal, verdict: &mut Verdict) -> Result<(), Doubt> {
+    pub(super) fn conclude(&self, goal: Goal, verdict: &mut Verdict) -> Result<(), Doubt> {
         let (form, fit) = self.choose_form(&verdict.reading)?;
         verdict.kind = fit.choose_type(goal, &verdict.reading)?;
         // Dates such as 02/02/2025 fit both orders, and must not settle the order for a refresh.
@@ -161,7 +165,7 @@ impl TimeSurvey {
             notes.count(Code::AssumedUtc, fit.local.count, "time", "taken as UTC, for lack of an offset");
         }
         notes.count(Code::Truncated, fit.truncated.count, "time", "cut to microseconds");
-        report_placeholders(name, self.placeholders, notes);
+        self.spellings.ask(verdict);
         Ok(())
     }
 

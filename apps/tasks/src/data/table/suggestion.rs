@@ -2,12 +2,15 @@
 
 use client::{ClientError, Member, Service};
 use protocol::terms::Budget;
-use tabular::{Column, ContractKey, Guess, KeyHints, Rows, Table, guess_with_hints, typed::Exclusions};
+use tabular::{
+    Column, ContractKey, FileNote, Guess, KeyHints, Rows, Table, TableWarning, guess_with_hints,
+    typed::{Exclusions, ImportError},
+};
 
 use super::{to_cli_error, with_progress};
 use crate::{
     agreement::terms::in_force,
-    data::{Original, copy::IoLocation, tables::contract_key},
+    data::{Original, copy::IoLocation, import, tables::contract_key},
     error::{Result, TaskError, argument, usage},
     new_file::InterruptibleWork,
 };
@@ -44,10 +47,23 @@ pub async fn suggest(
     let budget = budget.ok_or_else(|| {
         usage!("{contract} has no privacy budget for your data, so queries cannot use it. Add one in its next version")
     })?;
+    let has_sheet = options.sheet.is_some();
     let found = read(original, options, contract_key(service, contract).await?, u64::MAX).await?;
+    for note in found.notes.iter().filter(|_| !has_sheet) {
+        if let TableWarning::File(FileNote::Sheets { read, others, has_rivals: true, .. }) = note {
+            let sheets = std::iter::once(read).chain(others).cloned().collect();
+            return Err(import::to_cli_error(&ImportError::SeveralSheets(sheets), original));
+        }
+    }
     let data = format!("{}/{name}", owner_name(&service.members().await?, me));
     let table = found.table(&data, &budget.name);
-    let table = table.ok_or_else(|| unknown_person_error(&found, &original.place()))?;
+    let mut table = table.ok_or_else(|| unknown_person_error(&found, &original.place()))?;
+    // Whether a number stands for a missing value is a question for the owner, which the conversion raises.
+    for column in table.columns.values_mut() {
+        if let Column::Integer { missing, .. } = column {
+            missing.retain(|code| code.parse::<i64>().is_err());
+        }
+    }
     table.check().map_err(|why| usage!("{}: {why}", original.place()))?;
     Ok((table, found))
 }

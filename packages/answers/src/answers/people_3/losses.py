@@ -250,8 +250,8 @@ def check_zones(plan: Plan, text: str) -> None:
             raise RefusedError(
                 next((number for number, line in lines if any(name in line for name in zones)), 1),
                 f"{joined(columns, 'and')} cannot be compared, because their days can start at different times.",
-                'Ask the owners to describe these columns with the same "timeZone", such as "Europe/Berlin", and to '
-                "provide their tables again.",
+                "Ask the owners to provide their tables again with the same time zone, as with the column choice "
+                "`NAME=zone:Europe/Berlin`.",
             )
 
 

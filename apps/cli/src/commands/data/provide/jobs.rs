@@ -1,16 +1,16 @@
 //! Imports a table for jobs, and asks the owner about whatever the file leaves open.
 
-use tabular::typed::{ColumnChoice, ImportError, Options, Question};
+use tabular::typed::{ImportError, Options};
 use tasks::{
     data::{
         Original,
-        import::{ImportedTable, describe_question, merge_choices, to_cli_error},
+        import::{ImportedTable, merge_choices, to_cli_error},
         provide::CurrentData,
     },
-    error::{Result, bail, usage},
+    error::{Result, bail},
 };
 
-use super::{ProvideArgs, ask_about_hidden};
+use super::{ProvideArgs, ask, ask_about_hidden};
 use crate::{context::Context, hints, output::confirmation};
 
 /// The options that apply only to a table for jobs.
@@ -35,12 +35,15 @@ pub(super) struct JobTableArgs {
     /// Names of the columns, to confirm the header row or for a file without one
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     header: Option<Vec<String>>,
+    /// Empty the table if the file has no rows [default: asked on a terminal]
+    #[arg(long)]
+    allow_empty: bool,
 }
 
 impl JobTableArgs {
     pub(super) fn is_given(&self) -> bool {
         let has_sharing = self.share_columns || self.no_share_columns || self.completeness().is_some();
-        has_sharing || self.header.is_some()
+        has_sharing || self.allow_empty || self.header.is_some()
     }
 
     fn completeness(&self) -> Option<bool> {
@@ -62,6 +65,7 @@ pub(super) async fn import(
         encoding: args.encoding.clone(),
         is_unquoted: args.unquoted,
         hidden: args.hidden_cells,
+        allows_empty: args.jobs.allow_empty,
         ..Options::default()
     };
     let mut table = loop {
@@ -78,6 +82,9 @@ pub(super) async fn import(
             Err(ImportError::HiddenCells(cells)) => {
                 let undecided = || to_cli_error(&ImportError::HiddenCells(cells.clone()), &original);
                 options.hidden = Some(ask_about_hidden(&cells)?.ok_or_else(undecided)?);
+            }
+            Err(ImportError::NoRows) if confirmation::ask("the file has no rows. Empty the table?")? == Some(true) => {
+                options.allows_empty = true;
             }
             Err(why) => return Err(to_cli_error(&why, &original)),
         }
@@ -121,19 +128,5 @@ fn decide_sharing(args: &JobTableArgs, table: &ImportedTable, current: &CurrentD
              --no-share-columns"
         ),
         answer => Ok(answer == Some(true)),
-    }
-}
-
-fn ask(question: &Question, context: &Context) -> Result<ColumnChoice> {
-    let listed = question.choices.iter().zip(1..);
-    let listed: String =
-        listed.map(|((choice, meaning), number)| format!("\n  {number}. {meaning} ({choice})")).collect();
-    context.note(format!("{}{listed}", describe_question(question)));
-    let answer = confirmation::ask_line("type a number or a choice, or press Enter to stop:")?.unwrap_or_default();
-    let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
-    match index.and_then(|index| question.choices.get(index)) {
-        Some((choice, _)) => Ok(choice.clone()),
-        None if answer.is_empty() => bail!("nothing was provided"),
-        None => answer.parse().map_err(|why| usage!("nothing was provided: {why}")),
     }
 }

@@ -69,9 +69,12 @@ pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
         Column::Date { least, most, .. } => format!("\n  {name}: {least} to {most}"),
         Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
     };
+    let answers =
+        table.answers.iter().filter(|(name, answer)| published.and_then(|old| old.answers.get(*name)) != Some(answer));
+    let answers = answers.map(|(name, answer)| format!("\n  {name}: {answer}"));
     let removed = published.iter().flat_map(|old| old.columns.keys()).filter(|name| !table.columns.contains_key(*name));
     let removed = removed.map(|name| format!("\n  {name}: removed"));
-    table.columns.iter().filter(is_changed).map(line).chain(removed).collect()
+    table.columns.iter().filter(is_changed).map(line).chain(removed).chain(answers).collect()
 }
 
 #[cfg(test)]

@@ -3,19 +3,19 @@
 use std::path::PathBuf;
 
 use crypto::shell_word;
-use tabular::{FileError, Table, TableWarning};
+use tabular::{FileError, Table, TableWarning, typed::ColumnChoice};
 use tasks::{
     data::{
         Original,
         provide::CurrentData,
-        table::{self, CheckedTable, Publication, ReadOptions},
+        table::{self, CheckedTable, Publication, ReadOptions, Tolerance},
         tables::{PublishedTable, TableState},
     },
     error::{Result, TaskError, argument, bail, usage},
 };
 
 use super::{
-    ProvideArgs, ask_about_hidden,
+    ProvideArgs, ask, ask_about_hidden,
     publication::{announce, column_lines},
 };
 use crate::{
@@ -99,8 +99,10 @@ pub(super) async fn check(
             description
         }
     };
-    for (column, _) in &args.columns {
-        Box::pin(remove_column(&mut description, column, &original, current)).await?;
+    for (column, choice) in &args.columns {
+        if !apply(&mut description, column, choice)? {
+            Box::pin(check_absent(&description, column, &original, current)).await?;
+        }
     }
     let offers_widening = published.is_some() && args.queries.description.is_none() && !args.queries.widen;
     let mut checked = convert(description, offers_widening, args.queries.leave_out, &original, context).await?;
@@ -191,13 +193,34 @@ async fn suggest(
              with --person COLUMN"
         );
     }
+    let is_confirmed =
+        args.columns.iter().any(|(column, choice)| column.eq_ignore_ascii_case(person) && choice.confirms_person());
+    if let Some(doubt @ TableWarning::UniquePerson { .. }) = found.person_warning().filter(|_| !is_confirmed)
+        && confirmation::ask(&format!("{doubt}\ndoes {person:?} identify a person?"))? != Some(true)
+    {
+        let choice = shell_word(&format!("{person}=person"));
+        bail!(
+            "nothing was provided. {doubt} Pass another column with --person, or confirm this one with --column {choice}"
+        );
+    }
     Ok((description, found.warnings()))
 }
 
-/// Removes a column from a description. A misspelt name is an error, because the column would then be shared.
-async fn remove_column(description: &mut Table, column: &str, original: &Original, current: &CurrentData) -> Result {
+/// Applies a choice to a description, and returns whether that has the column.
+fn apply(description: &mut Table, column: &str, choice: &ColumnChoice) -> Result<bool> {
+    let outcome = description.apply(column, choice);
+    if outcome == Some(false) {
+        return Err(argument!("the choice {choice} does not suit the column {column:?}"));
+    }
+    description.check().map_err(|why| argument!("the choice {choice} for the column {column:?}: {why}"))?;
+    Ok(outcome.is_some())
+}
+
+/// Accepts a choice for a column that the description leaves out. A misspelt name is an error, because a column that the
+/// owner means to remove would be shared.
+async fn check_absent(description: &Table, column: &str, original: &Original, current: &CurrentData) -> Result {
     let mut versions = current.table.iter().flat_map(PublishedTable::versions);
-    if description.remove_column(column) || versions.any(|version| version.table.clone().remove_column(column)) {
+    if versions.any(|version| version.table.clone().remove_column(column)) {
         return Ok(());
     }
     let others = table::undescribed_columns(description, original).await?;
@@ -205,45 +228,65 @@ async fn remove_column(description: &mut Table, column: &str, original: &Origina
         return Ok(());
     }
     let names: Vec<&String> = description.columns.keys().collect();
-    Err(argument!("--column: {column:?} is not among the columns that can be removed, which are {names:?}"))
+    Err(argument!("--column: the table has no column {column:?}. Its columns are {names:?}"))
 }
 
-/// Converts the rows. If the file does not fit a published description, a changed one is offered.
+/// Converts the rows, and asks on a terminal how the description should change where the file does not fit it.
 async fn convert(
     mut description: Table,
-    offers_widening: bool,
+    mut offers_widening: bool,
     leaves_out: bool,
     original: &Original,
     context: &Context,
 ) -> Result<CheckedTable> {
-    let mut checked = CheckedTable::new(description.clone(), original.clone(), leaves_out).await?;
-    while let Err(why @ FileError::MissingColumn { missing, found }) = &checked
-        && !found.is_empty()
-        && description.remove_column(missing)
-    {
-        if confirmation::ask(&format!("the file has no column {missing:?}. Remove it from the table?"))? != Some(true) {
-            let choice = shell_word(&format!("{missing}=removed"));
-            return Err(usage!("{}: {why} with --column {choice}", original.place()));
-        }
-        checked = CheckedTable::new(description.clone(), original.clone(), leaves_out).await?;
-    }
-    let is_narrow = match &checked {
-        Ok(table) => {
-            (table.report.columns.iter()).any(|column| column.out_of_range + column.folded + column.invalid > 0)
-        }
-        Err(why) => matches!(why, FileError::Misfits(_)),
-    };
-    if offers_widening && is_narrow {
-        let wider = table::suggest_wider(&description, original).await?;
-        if wider != description {
-            let changes = column_lines(&wider, Some(&description));
-            context.note(format!("warning: the file has values outside the description, which could become:{changes}"));
-            match confirmation::ask("widen the description?")? {
-                Some(true) => checked = CheckedTable::new(wider, original.clone(), leaves_out).await?,
-                Some(false) => {}
-                None => context.note("note: to widen the description, pass --widen"),
+    let tolerance = if leaves_out { Tolerance::Misfits } else { Tolerance::Nothing };
+    loop {
+        let checked = CheckedTable::new(description.clone(), original.clone(), tolerance).await?;
+        let is_narrow = match &checked {
+            Ok(table) => {
+                (table.report.columns.iter()).any(|column| column.out_of_range + column.folded + column.invalid > 0)
             }
+            Err(why) => matches!(why, FileError::Misfits(_)),
+        };
+        if is_narrow
+            && std::mem::take(&mut offers_widening)
+            && let Some(wider) = Box::pin(offer_wider(&description, original, context)).await?
+        {
+            description = wider;
+            continue;
+        }
+        match checked {
+            Err(ref why @ FileError::MissingColumn { ref missing, ref found })
+                if !found.is_empty() && description.remove_column(missing) =>
+            {
+                if confirmation::ask(&format!("the file has no column {missing:?}. Remove it from the table?"))?
+                    != Some(true)
+                {
+                    let choice = shell_word(&format!("{missing}=removed"));
+                    return Err(usage!("{}: {why} with --column {choice}", original.place()));
+                }
+            }
+            Err(FileError::Misfits(misfits)) if !misfits.questions.is_empty() && confirmation::has_terminal() => {
+                for question in &misfits.questions {
+                    apply(&mut description, &question.column, &ask(question, context)?)?;
+                }
+            }
+            checked => return checked.map_err(|why| table::to_cli_error(why, &original.place(), &original.place())),
         }
     }
-    checked.map_err(|why| table::to_cli_error(why, &original.place(), &original.place()))
+}
+
+/// Returns a wider description for the file, if there is one and the owner wants it.
+async fn offer_wider(description: &Table, original: &Original, context: &Context) -> Result<Option<Table>> {
+    let wider = table::suggest_wider(description, original).await?;
+    if wider == *description {
+        return Ok(None);
+    }
+    let changes = column_lines(&wider, Some(description));
+    context.note(format!("warning: the file has values outside the description, which could become:{changes}"));
+    let answer = confirmation::ask("widen the description?")?;
+    if answer.is_none() {
+        context.note("note: to widen the description, pass --widen");
+    }
+    Ok((answer == Some(true)).then_some(wider))
 }

@@ -1,0 +1,164 @@
+//! The questions about a table for queries, and the changes to its description that answer them (D247).
+
+use super::{
+    choice::{ColumnChoice, Flag},
+    error::{Question, QuestionKind},
+    survey::CodeCensus,
+};
+use crate::{Column, MAX_ROW_LIMIT, Table, guess::step, wording::pluralise};
+
+/// The share of a column's sum that its range can change without a question.
+const MAX_CAPPED_SHARE: f64 = 0.01;
+
+/// What a conversion has found in one column that could make a figure wrong.
+#[derive(Debug, Default)]
+pub(crate) struct Doubts {
+    codes: CodeCensus,
+    /// The sum of the numbers' magnitudes, and of what the range takes from them.
+    sum: f64,
+    capped: f64,
+    extremes: (f64, f64),
+}
+
+impl Doubts {
+    #[expect(clippy::cast_precision_loss, reason = "a description's bounds are below 2^53")]
+    pub(crate) fn add(&mut self, number: f64, has_symbol: bool, (least, most): (i64, i64)) {
+        self.codes.add(number, has_symbol);
+        self.sum += number.abs();
+        self.capped += (least as f64 - number).max(number - most as f64).max(0.0);
+        self.extremes = (self.extremes.0.min(number), self.extremes.1.max(number));
+    }
+
+    /// Returns the first question about the column `name` that its owner has not answered.
+    pub(crate) fn question(
+        &self,
+        table: &Table,
+        name: &str,
+        has_mixed_units: bool,
+        is_shifted: bool,
+    ) -> Option<Question> {
+        let column = table.columns.get(name)?;
+        let answers = table.answers.get(name).cloned().unwrap_or_default();
+        let ask = |kind, explanation: &str, choices: &[(&str, &str)]| {
+            Some(ask(kind, column.header(name), explanation, choices))
+        };
+        if let Some(doubt) = self.codes.doubt(&answers.kept) {
+            return Some(Question { choices: doubt.choices, ..ask(doubt.kind, &doubt.explanation, &[])? });
+        }
+        match column {
+            Column::Integer { .. } if has_mixed_units && !answers.has(Flag::AnyUnit) => ask(
+                QuestionKind::Units,
+                "The numbers have different currency symbols or percent signs, and are not converted.",
+                &[("any-unit", "Remove all symbols, and keep the numbers as written.")],
+            ),
+            Column::Integer { least, most, .. }
+                if self.capped > self.sum * MAX_CAPPED_SHARE && !answers.has(Flag::Capped) =>
+            {
+                let percent = 100.0 * self.capped / self.sum;
+                let (low, high) = (step(self.extremes.0.floor() as i64), step(self.extremes.1.ceil() as i64));
+                let (low, high) = (if low == 0 { *least } else { low.min(*least) }, high.max(*most));
+                ask(
+                    QuestionKind::Range,
+                    &format!(
+                        "Capping the values to the range {least} to {most} would change their sum by {percent:.0}%."
+                    ),
+                    &[
+                        (
+                            &format!("range:{low}..{high}"),
+                            "Publish this range, which reveals the size of the largest value.",
+                        ),
+                        ("capped", "Cap the values, now and in later files."),
+                    ],
+                )
+            }
+            Column::Date { time_zone, .. } if is_shifted && (answers.zone.is_none() || answers.zone != *time_zone) => {
+                ask(
+                    QuestionKind::TimeZone,
+                    "The times have UTC offsets, and seem to belong to other days than in the column's time zone. State the \
+                 zone in which they were recorded, as in zone:Europe/Berlin.",
+                    &[(&format!("zone:{}", time_zone.as_deref().unwrap_or("UTC")), "Count the days in this zone.")],
+                )
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the question about the `people` with more rows than the limit, of whom the busiest has `most`.
+    pub(crate) fn about_rows(table: &Table, people: u64, most: u32) -> Option<Question> {
+        let limit = table.row_limit();
+        let is_answered = table.answers.get(&table.person.column).is_some_and(|answers| answers.has(Flag::Capped));
+        let who = pluralise(people, "person has", "people have");
+        let explanation = format!("{who} more than {limit} rows, and queries would ignore the later ones.");
+        let raised = format!("rows:{}", step(most.into()));
+        let raising = (most <= MAX_ROW_LIMIT).then_some((raised.as_str(), "Raise the row limit."));
+        let choices: Vec<_> =
+            raising.into_iter().chain([("capped", "Ignore those rows, now and in later files.")]).collect();
+        (people > 0 && !is_answered).then(|| ask(QuestionKind::RowLimit, table.person.header(), &explanation, &choices))
+    }
+}
+
+fn ask(kind: QuestionKind, column: &str, explanation: &str, choices: &[(&str, &str)]) -> Question {
+    let choices = choices.iter().filter_map(|(choice, meaning)| Some((choice.parse().ok()?, (*meaning).to_owned())));
+    Question {
+        kind,
+        column: column.to_owned(),
+        part: None,
+        line: 0,
+        explanation: explanation.to_owned(),
+        choices: choices.collect(),
+    }
+}
+
+impl Table {
+    /// Applies a choice to the column with this name or header. Returns `None` if there is no such column, and
+    /// otherwise whether the whole choice suits it. The caller must [check](Self::check) the description afterwards.
+    pub fn apply(&mut self, named: &str, choice: &ColumnChoice) -> Option<bool> {
+        let is_named = |name: &str, header: &str| name == named || header.eq_ignore_ascii_case(named);
+        // Whatever the column takes is moved out of `rest`.
+        let (mut rest, mut answers) = (choice.clone(), ColumnChoice::default());
+        let mut take = |flag| {
+            if rest.has(flag) {
+                rest.remove(flag);
+                answers = std::mem::take(&mut answers).merged(&flag.into());
+            }
+        };
+        let name = if is_named(&self.person.column, self.person.header()) {
+            take(Flag::Capped);
+            rest.remove(Flag::Person);
+            self.most_rows = rest.row_limit.take().or(self.most_rows);
+            self.person.column.clone()
+        } else if choice.has(Flag::Removed) {
+            return self.remove_column(named).then_some(true);
+        } else {
+            let (name, column) = self.columns.iter_mut().find(|(name, column)| is_named(name, column.header(name)))?;
+            let codes = match column {
+                Column::Integer { least, most, written, missing, .. } => {
+                    take(Flag::Capped);
+                    take(Flag::AnyUnit);
+                    (*least, *most) = rest.range.take().unwrap_or((*least, *most));
+                    *written = rest.number.take().or(*written);
+                    Some(missing)
+                }
+                Column::Date { written, time_zone, missing, .. } => {
+                    *written = rest.date.take().or(*written);
+                    answers.zone = rest.zone.take();
+                    *time_zone = answers.zone.clone().or(time_zone.take());
+                    Some(missing)
+                }
+                Column::Text { .. } => None,
+            };
+            if let Some(codes) = codes {
+                answers.kept = std::mem::take(&mut rest.kept);
+                codes.retain(|code| !answers.kept.contains(code));
+                rest.missing.retain(|code| !codes.contains(code));
+                codes.append(&mut rest.missing);
+            }
+            name.clone()
+        };
+        if !answers.is_empty() {
+            let stored = self.answers.entry(name).or_default();
+            *stored = std::mem::take(stored).merged(&answers);
+        }
+        Some(rest.is_empty())
+    }
+}
