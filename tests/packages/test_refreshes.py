@@ -72,7 +72,7 @@ def test_d246_refresh_stops_exactly_the_queries_that_it_would_falsify(everybody:
     said = ada.run("cgs data provide stats mailings.csv --widen --column fee=removed")
     assert set(re.findall(r"(\w+) stops until", said)) == {"reach", "payers"}
     for name, cause in (("reach", "mailings.campaign now ranges"), ("payers", "mailings.fee has been removed")):
-        assert cause in birch.run(f"cgs query run stats {name}", code=4)
+        assert cause in birch.run(f"cgs query run stats {name}", code=5)
     assert "--again" in birch.run("cgs query run stats people", code=5)
     release(everybody, "cgs query run stats people --again --review")
     assert round(helio.json("cgs result open stats people")["answer"]["measures"][0]["values"][0], -2) == 1200
@@ -86,12 +86,12 @@ def test_d246_refresh_stops_exactly_the_queries_that_it_would_falsify(everybody:
 
 
 def test_d245_name_opens_only_the_newest_run_and_only_a_success_exits_with_0(everybody: Partners) -> None:
-    ada, helio = everybody["ada"], everybody[HOST]
+    ada, birch, helio = everybody["ada"], everybody["birch"], everybody[HOST]
     export(ada, range(9, 11))
     ada.type("cgs data provide study mailings.csv")
-    (ada.home / "count.sql").write_text("SELECT if(count(*) > 600, error('too many'), count(*)) FROM mailings")
-    ada.run("cgs job propose study count.sql --runs 3 --later-versions ada/mailings --vote")
-    everybody["birch"].type("cgs review study")
+    (birch.home / "count.sql").write_text("SELECT if(count(*) > 600, error('too many'), count(*)) FROM mailings")
+    birch.run("cgs job propose study count.sql --runs 3 --later-versions ada/mailings --vote")
+    ada.type("cgs review study")
     release(everybody, "cgs job run study count --wait")
     first = helio.json("cgs result open study count --to first")
     assert re.search(DATED, " ".join(first["notes"]))

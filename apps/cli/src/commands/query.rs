@@ -40,8 +40,9 @@ pub(crate) enum QueryCommand {
     /// A clean room answers the query once and charges its budgets. The reviewers must approve the answer
     /// before its recipients can read it.
     ///
-    /// If the query has already been run with the same parameters, the command shows that run and charges
-    /// nothing. If a table has been refreshed since, it exits with 5 unless you pass --again for a new answer.
+    /// If the query has already been run with the same parameters, the command shows that run and
+    /// charges nothing. If a table has been refreshed since, it exits with 5 unless you pass --again for a
+    /// new answer.
     ///
     /// With --wait, the command prints the answer once you can read it. It exits with 6 if --timeout passes
     /// first.
