@@ -72,7 +72,7 @@ def provide(ada: Page, rows: str) -> None:
 def deliver_table(ada: Page) -> None:
     ada.goto("/ui/contracts/study/data")
     delivery = ada.get_by_role("region", name="Delivery")
-    expect(delivery).to_contain_text("Its host can keep copies of files that you delete")
+    expect(delivery).to_contain_text("Its host can keep copies of deleted files")
     question = ada.get_by_role("checkbox", name="Deliver my encrypted files")
     question.check()
     provide(ada, "patient,age\np00001,40\np00002,41\n")

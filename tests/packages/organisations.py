@@ -87,7 +87,7 @@ class Organisation:
                 question = said.rpartition(b"\n")[2].decode(errors="replace")
                 if caller := re.search(r"code that (\w+) reads to you: $", question):
                     os.write(keyboard, f"{self.codes[caller[1]]}\n".encode())
-                elif question.endswith("files that you delete [y/N] "):
+                elif question.endswith("deleted files [y/N] "):
                     os.write(keyboard, b"y\n" if self.delivers else b"n\n")
                 elif question.endswith("[y/N] "):
                     os.write(keyboard, b"y\n")

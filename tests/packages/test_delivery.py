@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 JOB = "SELECT count(*) + 1000 AS total FROM patients\n"
-QUESTION = "deliver through the service's machine? Its host can keep copies of files that you delete"
+QUESTION = "deliver through the service's machine? Its host can keep copies of deleted files"
 
 
 def eventually(is_met: Callable[[], object]) -> None:

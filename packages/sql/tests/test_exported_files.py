@@ -1,7 +1,7 @@
 """Imports exported files with cgs, and compares a job and queries with DuckDB on the true values.
 
-Only a file's quirk can excuse a difference, through a refusal or the loss that names it. `cargo xtask seeds` runs 200
-seeds.
+A file's quirk can lead to a refusal or a question. Once the owner has answered, no difference is excused.
+`cargo xtask seeds` runs 200 seeds.
 """
 
 from __future__ import annotations
@@ -19,13 +19,11 @@ from random import Random
 import duckdb
 import pytest
 from answers.database import Database
-from answers.people_3.losses import Losses
 from answers.people_3.queries import KEY_BYTES, exact
 from answers.tables import Table
 from exported_files import QUIRKS, STYLES, Row, save, true_rows
 
-from cgs_sql.equality import Comparison, formula_of
-from cgs_sql.refusal import RefusedError
+from cgs_sql.equality import Comparison
 from cgs_sql.translation import Translation
 
 FIRST = int(os.environ.get("FROM", "0"))
@@ -46,10 +44,12 @@ QUERIES = (
     "SELECT COUNT(*) FROM orders WHERE email IS NOT NULL AND EXTRACT(HOUR FROM sold) < 12",
 )
 """A query never sees the rows without a person, which is a loss of every answer, so none of these reads them."""
-EXCUSES = {
-    "outliers": {("Range", "orders.amount")},
-    "missing code": {("MissingCodes", "customers.age")},
+QUESTIONS = {
+    ("outliers", "orders"): ("--column", "amount=range:-5000..1000000"),
+    ("missing code", "customers"): ("--column", "age=missing:-99"),
+    ("stray quotes", "orders"): ("--unquoted",),
 }
+"""The option that a table for queries must ask for."""
 REFUSALS = {"labelled total": "drop-totals", "unlabelled total": "keep-totals", "stray quotes": "unquoted"}
 PROVIDE_AND_OPEN = """
 name=$1
@@ -108,14 +108,15 @@ def state_zone(description: Path) -> None:
 def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iterator[tuple[Table, Path]]:
     """Yields each table's proposed description, and the rows that a clean room would read."""
     for name, path in files.items():
-        options = ["--unquoted"] * (quirk == "stray quotes" and name == "orders")
+        options = QUESTIONS.get((quirk, name), ())
         description = directory / f"{name}.json"
-        description.write_bytes(cgs(directory, "table", "describe", path, "--data", f"ada/{name}", *options))
+        reading = options if quirk == "stray quotes" else ()
+        description.write_bytes(cgs(directory, "table", "describe", path, "--data", f"ada/{name}", *reading))
         if quirk == "offsets":
             state_zone(description)
         dev = ["dev", "--budget", "privacy of people: rho 1", "--", "sh", "-ec", PROVIDE_AND_OPEN, "sh", name]
         if options:
-            cgs(directory, *dev, path, refusal=REFUSALS["stray quotes"])
+            cgs(directory, *dev, path, refusal=options[-1])
         cgs(directory, *dev, path, *options)
         yield Table.of(name, json.loads(description.read_text())["table"]), directory / f"{name}.rows"
 
@@ -131,12 +132,7 @@ def check_queries(tables: dict[str, list[Row]], files: dict[str, Path], quirk: s
             translation = Translation(sql, described, {})
             plan, output = translation.uncut, translation.analysis.columns[0]
             result = exact(database, plan, key=bytes(KEY_BYTES), seconds=60)
-            try:
-                Comparison(translation.analysis, plan, result).check_figures([expected], {output: 0})
-            except RefusedError:
-                losses = Losses(plan).of(formula_of(plan, plan.requested[0]))
-                listed = {(loss.code, name) for loss in losses for name in loss.of}
-                assert listed & EXCUSES.get(quirk or "", set()), sql
+            Comparison(translation.analysis, plan, result).check_figures([expected], {output: 0})
 
 
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + int(os.environ.get("SEEDS", str(len(STYLES))))))

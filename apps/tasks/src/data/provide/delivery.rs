@@ -35,7 +35,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// What the owner must be told before it agrees.
-    pub const RISK: &str = "Its host can keep copies of files that you delete";
+    pub const RISK: &str = "Its host can keep copies of deleted files";
 
     /// Returns `None` if the owner has a store of its own, the service keeps no files, or the contract admits a clean room
     /// that could not fetch them.
