@@ -40,7 +40,7 @@ impl Service {
     /// signed, so call it only to fail before the proposal is created.
     ///
     /// # Errors
-    /// [`ClientError::Blocked`] unless this handle [accepts](Self::accepting) every
+    /// [`Blocked`](crate::ClientError::Blocked) unless this handle [accepts](Self::accepting) every
     /// [risk](Self::ballot_risks), or any error that prevents the check.
     pub async fn check_vote_for(&self, actions: &[Action]) -> Result<()> {
         self.require_acceptance(self.ballot_risks(actions).await?)

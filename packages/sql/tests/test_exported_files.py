@@ -108,7 +108,7 @@ def state_zone(description: Path) -> None:
 def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iterator[tuple[Table, Path]]:
     """Yields each table's proposed description, and the rows that a clean room would read."""
     for name, path in files.items():
-        options = QUESTIONS.get((quirk, name), ())
+        options = QUESTIONS.get((quirk or "", name), ())
         description = directory / f"{name}.json"
         reading = options if quirk == "stray quotes" else ()
         description.write_bytes(cgs(directory, "table", "describe", path, "--data", f"ada/{name}", *reading))
