@@ -7,7 +7,7 @@ mod histories;
 
 use std::{
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::pin,
     process::{Command, Stdio},
     time::Duration,
@@ -365,24 +365,34 @@ fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<(
     isolated(async |host| {
         let world = World::start(&host).await?;
         world.provide("the rows")?;
-        for name in ["more", "plain"] {
+        for name in ["more", "plain", "stuck"] {
             world.succeed(&format!("secret put {CONTRACT} {name} --value v {ACCEPT}"))?;
         }
         // Its lock key is gone before the command learns that the secret is no data set.
         world.succeed(&format!("data remove {CONTRACT} plain --yes"))?;
         assert!(!world.succeed(&format!("secret list {CONTRACT}"))?.contains("plain"));
 
+        // Not even root can replace a mount point.
+        let keyring = world.strict.profiles(&world.profile).join(&world.profile).join("countersigning-locks.json");
+        let fails_with = |content: &Path, line: &str| -> Result<String> {
+            suites::run(Command::new("mount").arg("--bind").args([content, &keyring]))?.expect_success("mount")?;
+            let failed = world.run_with("off", &world.profile, line)?;
+            assert!(failed.code != 0 && failed.stderr.contains("could not be destroyed"), "{failed:?}");
+            suites::run(Command::new("umount").arg(&keyring))?.expect_success("umount")?;
+            Ok(failed.stdout)
+        };
+        let removal = format!("secret delete {CONTRACT} stuck --yes");
+        fails_with(&keyring, &removal)?;
+        world.run_with("off", &world.profile, &removal)?;
+
         let profiles = world.point(&world.profile, 0)?;
         let offline = client::Profile { url: "https://127.0.0.1:1".into(), ..profiles.load(&world.profile)? };
         profiles.replace(&world.profile, &offline)?;
         let misspelt = world.run_with("off", &world.profile, &format!("data remove {CONTRACT} row --yes"))?;
         assert!(misspelt.code != 0 && misspelt.stderr.contains(r#"["more", "rows"]"#), "{misspelt:?}");
-        // Not even root can replace a mount point.
-        let keyring = world.strict.profiles(&world.profile).join(&world.profile).join("countersigning-locks.json");
-        suites::run(Command::new("mount").arg("--bind").args([&keyring, &keyring]))?.expect_success("mount")?;
-        let unwritten = world.run_with("off", &world.profile, &format!("data remove {CONTRACT} rows --yes"))?;
-        assert!(unwritten.code != 0 && unwritten.stdout.is_empty(), "{unwritten:?}");
-        suites::run(Command::new("umount").arg(&keyring))?.expect_success("umount")?;
+        for content in [keyring.as_path(), Path::new("/dev/null")] {
+            assert_eq!(fails_with(content, &format!("data remove {CONTRACT} rows --yes"))?, "");
+        }
         for (line, left) in [
             (format!("data remove {CONTRACT} rows --yes"), vec![json!("more")]),
             (format!("consent leave {CONTRACT}"), Vec::new()),
