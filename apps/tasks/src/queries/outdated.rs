@@ -73,7 +73,8 @@ fn is_superseded(document: &UserDocument, all: &[UserDocument]) -> bool {
     let is_later = |other: &UserDocument| (other.id.len(), &other.id) > (document.id.len(), &document.id);
     let is_namesake =
         |other: &UserDocument| versions::name_of(contract, &other.id) == versions::name_of(contract, &document.id);
-    all.iter().any(|other| is_later(other) && is_namesake(other) && versions::is_approved(other, contract))
+    let mut later = all.iter().filter(|other| is_later(other) && is_namesake(other));
+    later.any(|other| versions::is_approved(other, contract) && versions::has_approvers_of(other, document))
 }
 
 fn request(analysis: &QueryDefinition, tables: &[PublishedTable]) -> Value {

@@ -1,9 +1,14 @@
 //! The versions of a query, which are the documents `CONTRACT.NAME`, `CONTRACT.NAME.v2` and so on.
 
-use client::{ContractState, Service, UserDocument};
+use client::{ClientError, ContractState, Service, UserDocument};
+use itertools::Itertools;
 use protocol::table_documents::{MAX_VERSIONS, document_id};
 
 use super::QueryDefinition;
+use crate::{
+    batches::fetch_all,
+    error::{Result, argument},
+};
 
 /// The number of IDs that fit into one request.
 const PROBED_AT_ONCE: usize = 32;
@@ -15,15 +20,38 @@ pub fn name_of<'a>(contract: &str, id: &'a str) -> &'a str {
     name.rsplit_once(".v").filter(|(_, number)| is_version(number)).map_or(name, |(name, _)| name)
 }
 
-/// Returns the newest approved version of the query `name`, unless that is the first.
-pub async fn newest_later(service: &Service, contract: &str, name: &str) -> client::Result<Option<UserDocument>> {
-    for number in later_numbers(service, contract, name).await?.into_iter().rev() {
-        let document = service.user_document(&document_id(contract, name, number)).await?;
-        if is_approved(&document, contract) {
-            return Ok(Some(document));
-        }
+/// Returns the newest approved version of the query `name`, unless that is the first. Fails if that lacks an approver of an
+/// earlier version, because any party can store a document with the next number.
+pub async fn newest_later(service: &Service, contract: &str, name: &str) -> Result<Option<UserDocument>> {
+    let numbers = later_numbers(service, contract, name).await?;
+    if numbers.is_empty() {
+        return Ok(None);
     }
-    Ok(None)
+    let ids = [1].into_iter().chain(numbers).map(|number| document_id(contract, name, number));
+    let all = fetch_all(ids.map(|id| fetch(service, id)).collect()).await?;
+    let mut approved: Vec<_> = all.into_iter().flatten().filter(|document| is_approved(document, contract)).collect();
+    let Some(newest) = approved.pop().filter(|newest| newest.id != document_id(contract, name, 1)) else {
+        return Ok(None);
+    };
+    match approved.iter().rfind(|earlier| !has_approvers_of(&newest, earlier)) {
+        Some(earlier) => Err(argument!(
+            "{name} is ambiguous, because not everybody who approved {} has approved {}. Pass one of these IDs",
+            earlier.id,
+            newest.id
+        )),
+        None => Ok(Some(newest)),
+    }
+}
+
+async fn fetch(service: &Service, id: String) -> client::Result<Option<UserDocument>> {
+    match service.user_document(&id).await {
+        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+pub(super) fn has_approvers_of(later: &UserDocument, earlier: &UserDocument) -> bool {
+    earlier.approvers.iter().flatten().all(|approver| later.approvers.iter().flatten().contains(approver))
 }
 
 /// Returns the numbers above 1 for which a document exists. A carry-over can leave gaps.

@@ -9,7 +9,7 @@ use tasks::{
     data::tables::replaced_contracts,
     error::{Result, TaskError, argument, usage},
     jobs::Run,
-    queries::versions::name_of,
+    queries::versions::{name_of, newest_later},
 };
 
 use crate::{
@@ -81,6 +81,10 @@ pub(super) async fn find_newest(
     let Some(((version, newest), older)) = runs.split_first() else {
         return found;
     };
+    if newest.analysis.starts_with(&format!("{version}.{named}.v")) {
+        // Fails if another party has taken the name over.
+        Box::pin(newest_later(session, version, named)).await?;
+    }
     if version != contract {
         context.note(format!("note: this result belongs to {}", one_line(version)));
     }
