@@ -95,10 +95,11 @@ def test_matching_rules_are_listed(kind: str, matching: dict[str, Any], words: s
     assert found == [f"Identifiers that differ only in {words} count as one person."] * bool(words)
 
 
-def test_approved_analysis_lists_the_settings_of_a_wider_version() -> None:
+def test_approved_analysis_lists_the_missing_codes_of_the_latest_version() -> None:
     first, wider = (Table.of("t", table(x=NUMBER | {"missing": [code]})) for code in ("8", "9"))
     approved = Approved.of(analysis_of("people in t; by t.x each 1"), {}, {"t": with_settings_of(first, wider)})
-    assert [one["code"] for one in approved.mechanism.accuracy()["losses"]].count("MissingCodes") == 2
+    (text,) = [loss["text"] for loss in approved.mechanism.accuracy()["losses"] if loss["code"] == "MissingCodes"]
+    assert "9" in text and "8" not in text
 
 
 def test_approved_analysis_at_the_size_limit_loses_only_the_settings(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -166,6 +166,14 @@ def test_d246_change_stops_a_query_only_if_it_can_alter_a_figure(
     assert outdated_queries({"queries": [query]}) == {"changes": [[f"t.x {change}"] if change else []]}
 
 
+def test_d246_query_needs_the_column_that_orders_the_rows() -> None:
+    pinned = FIRST | {"rows": {"several": "day"}, "columns": {"day": DAY, "x": AGE}}
+    latest = FIRST | {"rows": "several", "columns": {"x": AGE}}
+    query = {"tables": {"t": pinned}, "latest": {"t": latest}}
+    query["analysis"] = analysis("people in t\nsum total t.x 0 to 500", "1")
+    assert outdated_queries({"queries": [query]}) == {"changes": [["t.day has been removed"]]}
+
+
 @pytest.mark.parametrize(
     ("least", "clamp", "labels"),
     [

@@ -66,7 +66,9 @@ def changes(plan: Plan, latest: Mapping[str, Table]) -> list[str]:
         current = latest.get(name, table)
         if current.most_rows > table.most_rows and ("RowLimit", name) in losses:
             found.append(f"{name} now has up to {current.most_rows} rows for each person")
-        for title in sorted(plan.columns_read[name]):
+        # The row limit keeps a person's earliest rows.
+        order = {table.day} if table.day and ("RowLimit", name) in losses else set()
+        for title in sorted({*plan.columns_read[name], *order}):
             codes: set[str] = {code for code, subject in losses if subject == f"{name}.{title}"}
             if change := column_change(table.columns[title], current.columns.get(title), codes):
                 found.append(f"{name}.{title} {change}")
@@ -116,6 +118,6 @@ def with_settings_of(table: Table, latest: Table) -> Table:
     """Returns a table whose answers also list the settings with which the owner now converts the file."""
     columns = dict(table.columns)
     for name in columns.keys() & latest.columns.keys():
-        descriptions = (*columns[name].descriptions[:1], *latest.columns[name].descriptions)
-        columns[name] = replace(columns[name], descriptions=descriptions)
+        own = [{**description, "missing": []} for description in columns[name].descriptions[:1]]
+        columns[name] = replace(columns[name], descriptions=(*own, *latest.columns[name].descriptions))
     return replace(table, columns=columns)
