@@ -88,7 +88,7 @@ pub(super) fn sentence(hint: &Hint, follow_up: &FollowUp) -> String {
         Hint::AllowJobOutputs => "the permissions that `cgs data setup CONTRACT --job-outputs` prints".into(),
         Hint::ChooseStoreAgain => "Set it again with `cgs data store`".into(),
         Hint::SetUpStore { contract } => format!("To fix this, run: cgs data setup {}", word(contract)),
-        Hint::AddColumn => "To add one, pass a wider --description".into(),
+        Hint::AddColumn => "To add one, pass a --description that has it".into(),
         Hint::CarryTableOver { contract } => format!("To keep its description and its analyses, first run `cgs review {}`. To describe it anew, pass --person COLUMN", word(contract)),
         Hint::StopRooms => "To stop them, run `cgs room stop`".into(),
         Hint::UpgradeNodes => hint.to_string(),

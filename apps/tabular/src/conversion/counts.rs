@@ -151,7 +151,11 @@ impl<'a> ColumnCounts<'a> {
     pub(super) fn question(&self, table: &Table) -> Option<Question> {
         let units =
             self.count_assumptions(|known| matches!(known, Assumption::Currency { .. } | Assumption::Percentage));
-        self.doubts.question(table, self.name, units > 1, self.time_zone_warning().is_some())
+        let has_plain_shares = self
+            .assumptions
+            .iter()
+            .any(|(known, count)| *known == Assumption::Percentage && *count < self.doubts.nonzero);
+        self.doubts.question(table, self.name, units > 1 || has_plain_shares, self.time_zone_warning().is_some())
     }
 
     fn header(&self) -> &str {

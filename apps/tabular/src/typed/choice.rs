@@ -165,15 +165,22 @@ impl ColumnChoice {
         self.has(Flag::Person)
     }
 
-    /// Returns whether the owner has declared text as missing. The code `-99` also covers `-99.0`.
+    /// Returns whether the owner has declared text as missing. Except in a column that is declared as text, `-99` also
+    /// covers `-99.0`, and a time covers itself with a UTC offset such as `+01:00`.
     pub(super) fn declares(&self, text: &str) -> bool {
-        let is_zero =
-            |rest: &str| rest.strip_prefix(['.', ',']).is_some_and(|zeros| zeros.bytes().all(|byte| byte == b'0'));
-        self.missing.iter().any(|word| {
+        let is_text = self.kind == Some(ChosenType::Exactly(ValueType::Text));
+        let is_zero = |rest: &str| match (rest, self.number) {
+            (".000", Some(NumberForm::DecimalPoint)) | (",000", Some(NumberForm::DecimalComma)) => true,
             // `-99,000` can be a thousand times as much.
-            let is_same =
-                |rest: &str| rest.is_empty() || (rest.len() < 4 && is_zero(rest) && word.parse::<i64>().is_ok());
-            text.strip_prefix(word.as_str()).is_some_and(is_same)
+            (".000" | ",000", _) => false,
+            _ => rest.strip_prefix(['.', ',']).is_some_and(|zeros| zeros.bytes().all(|byte| byte == b'0')),
+        };
+        self.missing.iter().any(|word| {
+            let is_variant = |rest: &str| {
+                (is_zero(rest) && word.parse::<i64>().is_ok())
+                    || (rest.trim_start().starts_with('+') && word.contains(':'))
+            };
+            text.strip_prefix(word.as_str()).is_some_and(|rest| rest.is_empty() || (!is_text && is_variant(rest)))
         })
     }
 

@@ -14,9 +14,11 @@ const MAX_CAPPED_SHARE: f64 = 0.01;
 #[derive(Debug, Default)]
 pub(crate) struct Doubts {
     codes: CodeCensus,
-    /// The sum of the numbers' magnitudes, and of what the range takes from them.
-    sum: f64,
-    capped: f64,
+    pub(crate) nonzero: u64,
+    /// The sum of the numbers, and what the range takes from it.
+    signed: (f64, f64),
+    /// The same for their magnitudes, because changes at both ends can cancel out in the column but not in a group.
+    absolute: (f64, f64),
     extremes: (f64, f64),
 }
 
@@ -24,8 +26,10 @@ impl Doubts {
     #[expect(clippy::cast_precision_loss, reason = "a description's bounds are below 2^53")]
     pub(crate) fn add(&mut self, number: f64, has_symbol: bool, (least, most): (i64, i64)) {
         self.codes.add(number, has_symbol);
-        self.sum += number.abs();
-        self.capped += (least as f64 - number).max(number - most as f64).max(0.0);
+        let cut = number - number.min(most as f64).max(least as f64);
+        self.nonzero += u64::from(number != 0.0);
+        self.signed = (self.signed.0 + number, self.signed.1 + cut);
+        self.absolute = (self.absolute.0 + number.abs(), self.absolute.1 + cut.abs());
         self.extremes = (self.extremes.0.min(number), self.extremes.1.max(number));
     }
 
@@ -45,23 +49,21 @@ impl Doubts {
         if let Some(doubt) = self.codes.doubt(&answers.kept) {
             return Some(Question { choices: doubt.choices, ..ask(doubt.kind, &doubt.explanation, &[])? });
         }
+        // `max` ignores the NaN of 0 / 0.
+        let share = [self.signed, self.absolute].map(|(sum, cut)| (cut / sum).abs()).into_iter().fold(0.0, f64::max);
         match column {
             Column::Integer { .. } if has_mixed_units && !answers.has(Flag::AnyUnit) => ask(
                 QuestionKind::Units,
                 "The numbers have different currency symbols or percent signs, and are not converted.",
                 &[("any-unit", "Remove all symbols, and keep the numbers as written.")],
             ),
-            Column::Integer { least, most, .. }
-                if self.capped > self.sum * MAX_CAPPED_SHARE && !answers.has(Flag::Capped) =>
-            {
-                let percent = 100.0 * self.capped / self.sum;
+            Column::Integer { least, most, .. } if share > MAX_CAPPED_SHARE && !answers.has(Flag::Capped) => {
+                let percent = if share > 1.0 { "more than 100".to_owned() } else { format!("{:.0}", 100.0 * share) };
                 let (low, high) = (step(self.extremes.0.floor() as i64), step(self.extremes.1.ceil() as i64));
                 let (low, high) = (if low == 0 { *least } else { low.min(*least) }, high.max(*most));
                 ask(
                     QuestionKind::Range,
-                    &format!(
-                        "Capping the values to the range {least} to {most} would change their sum by {percent:.0}%."
-                    ),
+                    &format!("Capping the values to the range {least} to {most} would change their sum by {percent}%."),
                     &[
                         (
                             &format!("range:{low}..{high}"),
@@ -90,7 +92,8 @@ impl Doubts {
         let who = pluralise(people, "person has", "people have");
         let explanation = format!("{who} more than {limit} rows, and queries would ignore the later ones.");
         let raised = format!("rows:{}", step(most.into()));
-        let raising = (most <= MAX_ROW_LIMIT).then_some((raised.as_str(), "Raise the row limit."));
+        let raising = (most <= MAX_ROW_LIMIT)
+            .then_some((raised.as_str(), "Publish this limit, which reveals roughly the most rows that a person has."));
         let choices: Vec<_> =
             raising.into_iter().chain([("capped", "Ignore those rows, now and in later files.")]).collect();
         (people > 0 && !is_answered).then(|| ask(QuestionKind::RowLimit, table.person.header(), &explanation, &choices))

@@ -343,7 +343,11 @@ impl Survey {
     fn add_lookalike(&mut self, cell: Cell<'_>, place: Place) {
         if let Some(text) = cell.text().filter(|text| is_lookalike(text)) {
             if self.lookalikes.count == 0 {
-                let hide = |c: char| if c.is_ascii_digit() { '9' } else { c };
+                let hide = |c: char| match c {
+                    _ if c.is_numeric() => '9',
+                    _ if c.is_alphabetic() => 'A',
+                    _ => c,
+                };
                 self.lookalike_shape = text.chars().take(MAX_SHAPE_CHARS).map(hide).collect();
             }
             self.lookalikes.add_if(true, place);

@@ -29,12 +29,14 @@ fn d247_each_answer_settles_its_question_for_queries() {
     let sparse = file(|number| if number < 18 { "40000" } else { "0" });
     let coded = file(|number| ["7", "99", "2"][number as usize % 3]);
     let priced = file(|number| ["$5", "¥5"][number as usize % 2]);
+    let shares = file(|number| ["0.45", "45%"][number as usize % 2]);
     let shifted = file(|_| "2025-03-01T23:00:00Z");
     let busy = file(|_| "1") + &"p1@ada.example,1\n".repeat(1500);
     for (file, kind, offered) in [
         (&sparse, Kind::Range, &["range:0..50000", "capped"][..]),
         (&coded, Kind::Placeholder, &["missing:99", "keep:99"]),
         (&priced, Kind::Units, &["any-unit"]),
+        (&shares, Kind::Units, &["any-unit"]),
         (&shifted, Kind::TimeZone, &["zone:UTC"]),
         (&busy, Kind::RowLimit, &["rows:2000", "capped"]),
     ] {
@@ -61,6 +63,25 @@ fn d247_range_can_change_a_sum_by_one_percent() {
     for (outlier, count) in [("300", 0), ("320", 1)] {
         assert_eq!(converted(&table, &file(|number| if number == 0 { outlier } else { "10" })).0.len(), count);
     }
+    let refunds = file(|number| if number == 0 { "9000" } else { ["900", "-900"][number as usize % 2] });
+    assert_eq!(converted(&proposed(&refunds), &refunds).0[0].kind, Kind::Range);
+}
+
+#[test]
+fn d247_offered_answer_covers_the_spelling_of_a_placeholder() {
+    let times = "id,v\n1,2025-01-11T10:00:00+00:00\n2,9999-12-31T00:00:00+00:00\n";
+    for file in [times, "id,v\n1,12.5000\n2,-99.0000\n"] {
+        let question = questions(refusal(file, &Options::default())).remove(0);
+        let imported = import(file, &choices(&format!("v={}", question.choices[0].0)));
+        assert!(question.kind == Kind::Placeholder && imported.ends_with("2|~"), "{imported}");
+    }
+    assert_eq!(import("id,v\n1,99\n2,99.0\n", &choices("v=text+missing:99")), "id integer, v text / 1|~ / 2|99.0");
+}
+
+#[test]
+fn question_shows_only_the_form_of_a_value() {
+    let question = questions(refusal("id,v\n1,2025-01-11 Roe\n2,2025-01-12 Doe\n", &Options::default())).remove(0);
+    assert!(question.explanation.contains("\"9999-99-99 AAA\""), "{question:?}");
 }
 
 #[test]

@@ -143,7 +143,9 @@ fn describe_requires_person_column_and_omits_rare_values() {
     let terms = "--party member0 --reviewer member0 --recipient member0 --budget 'privacy of people: rho 8'";
     person.paste(&format!("cgs contract create study --file text.json {terms}")).expect_exit(0);
     person.decide("contract propose study");
-    let provide = |file: &str| format!("data provide study {file} --description visits.json --publish-values");
+    let provide = |file: &str| {
+        format!("data provide study {file} --description visits.json --publish-values --column amount=capped")
+    };
     let file = |name: &str| person.directory.join(name);
     let row = |visit: usize| match visit % 60 {
         7 => format!("{visit},7,dolutegravir,2125000\n"),

@@ -84,7 +84,7 @@ pub(crate) struct ProvideArgs {
     #[arg(long, value_name = "omit|include")]
     hidden_cells: Option<HiddenChoice>,
 
-    /// Say how to read a column, as in amount=text, age=missing:-99, paid=day-first or ssn=removed; can be repeated
+    /// Say how to read a column, as in age=missing:-99, paid=day-first or ssn=removed; can be repeated
     #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
     columns: Vec<(String, ColumnChoice)>,
 

@@ -84,8 +84,9 @@ pub(super) struct PlaceholderDates(Vec<(String, Occurrences)>);
 
 impl PlaceholderDates {
     pub(super) fn add(&mut self, text: &str, place: Place) {
-        // A `+` would end the choice that declares the value.
-        if self.0.len() < MAX_SPELLINGS && !text.contains('+') && self.0.iter().all(|(known, _)| known != text) {
+        // The `+` of a UTC offset would end the choice that declares the value.
+        let text = text.split_once('+').map_or(text, |(time, _)| time.trim_end());
+        if self.0.len() < MAX_SPELLINGS && self.0.iter().all(|(known, _)| known != text) {
             self.0.push((text.to_owned(), Occurrences::default()));
         }
         for (known, found) in &mut self.0 {

@@ -1,5 +1,7 @@
 //! Shows what a table's description makes public, before its owner signs it.
 
+use itertools::Itertools;
+use serde_json::{Map, Value, json};
 use tabular::{Column, PUBLICATION_NOTICE, Rows, Table};
 use tasks::error::{Result, bail};
 
@@ -64,10 +66,14 @@ fn setting_lines(table: &Table, published: &Table) -> String {
 pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
     let is_changed =
         |(name, column): &(&String, &Column)| published.and_then(|old| old.columns.get(*name)) != Some(column);
-    let line = |(name, column): (&String, &Column)| match column {
-        Column::Text { choices, .. } => format!("\n  {name}: {choices:?}"),
-        Column::Date { least, most, .. } => format!("\n  {name}: {least} to {most}"),
-        Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
+    let line = |(name, column): (&String, &Column)| {
+        let values = match column {
+            Column::Text { choices, .. } => format!("{choices:?}"),
+            Column::Date { least, most, .. } => format!("{least} to {most}"),
+            Column::Integer { least, most, .. } => format!("{least} to {most}"),
+        };
+        let settings = published.and_then(|old| old.columns.get(name)).map(|old| changed_settings(old, column));
+        format!("\n  {name}: {values}{}", settings.unwrap_or_default())
     };
     let answers =
         table.answers.iter().filter(|(name, answer)| published.and_then(|old| old.answers.get(*name)) != Some(answer));
@@ -77,10 +83,17 @@ pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
     table.columns.iter().filter(is_changed).map(line).chain(removed).chain(answers).collect()
 }
 
+/// Lists the fields of a column, other than its values, that have changed.
+fn changed_settings(old: &Column, new: &Column) -> String {
+    let [old, new] = [old, new].map(|column| json!(column));
+    let fields = [&old, &new].into_iter().filter_map(Value::as_object).flat_map(Map::keys).unique();
+    let fields = fields.filter(|field| !["choices", "least", "most"].contains(&field.as_str()));
+    let changed = fields.filter(|field| old.get(field) != new.get(field));
+    changed.map(|field| format!(", {field} {} → {}", json!(old.get(field)), json!(new.get(field)))).join("")
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -93,5 +106,13 @@ mod tests {
         let table = Table { encoding: Some("utf-16le".into()), ..published.clone() };
         let expected = "changes to the description:\n  encoding: windows-1252 → utf-16le";
         assert_eq!(describe(&table, Some(&published)), expected);
+    }
+
+    #[test]
+    fn changed_settings_of_a_column_are_listed() {
+        let [old, new] = [json!([]), json!(["0"])].map(|missing| {
+            serde_json::from_value(json!({"type": "integer", "least": 0, "most": 9, "missing": missing})).unwrap()
+        });
+        assert_eq!(changed_settings(&old, &new), r#", missing null → ["0"]"#);
     }
 }
