@@ -163,10 +163,7 @@ impl Profiles {
     /// # Errors
     /// See [`Self::countersigned_contracts`].
     pub fn locked_secrets(&self, name: &str, contract: &str) -> Result<Vec<String>> {
-        let file = self.countersigning_file(name)?;
-        let mut keyrings = file.keyrings()?;
-        let keyring = file.read()?.first_contract(contract).and_then(|first| keyrings.remove(first));
-        Ok(keyring.unwrap_or_default().names())
+        self.countersigning_file(name)?.locked_secrets(contract)
     }
 
     /// Stops signing for a contract under which a profile has locked data, and destroys its keys. Call this before

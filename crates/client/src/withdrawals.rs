@@ -85,7 +85,20 @@ impl Service {
                 _ => {}
             }
         }
-        outcome
+        outcome.and(withdrawals.iter().try_for_each(|withdrawal| self.check_key_destroyed(withdrawal)))
+    }
+
+    /// Fails if the profile may still have a lock key for a secret that `withdrawal` deletes (D243).
+    fn check_key_destroyed(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
+        let Some((file, (contract, name))) = self.countersigning_file().zip(withdrawal.deleted_secret()) else {
+            return Ok(());
+        };
+        if file.locked_secrets(contract).is_ok_and(|names| names.iter().all(|locked| locked != name)) {
+            return Ok(());
+        }
+        let message =
+            format!("the lock key of {name} could not be destroyed. Check your profile's files, and remove it again");
+        Err(ClientError::Local { code: "LockKeyKept", message })
     }
 
     /// Sends the profile's pending withdrawals again, and calls `report` for each one that is now in force, or
@@ -149,7 +162,8 @@ impl Service {
     /// Keeps and sends a withdrawal, and returns the response whatever its status. If the withdrawal also applies to a
     /// successor of the contract, the response is the successor's.
     pub(crate) async fn send_withdrawal(&self, withdrawal: &AccessWithdrawal) -> Result<Answer> {
-        self.send_new_withdrawal(self.keep_withdrawal(withdrawal)?, true).await
+        let answer = self.send_new_withdrawal(self.keep_withdrawal(withdrawal)?, true).await?;
+        self.check_key_destroyed(withdrawal).map(|()| answer)
     }
 
     /// Sends a request that gives consent or stores a secret. Its success cancels an earlier, pending `withdrawal`.

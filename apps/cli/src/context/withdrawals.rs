@@ -1,7 +1,7 @@
 //! Runs the commands that withdraw something, and reports the withdrawals that are pending.
 
 use client::{AccessWithdrawal, ClientError, ProfileSource, Service};
-use tasks::error::{Result, TaskError, usage};
+use tasks::error::{Result, TaskError};
 
 use super::{Context, Session};
 use crate::{hints, output::one_line, support::countersigning};
@@ -55,18 +55,15 @@ impl Context {
         let outcome = self.run(source, profile.clone(), false, work).await;
         let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
         countersigning::keep_running(self);
-        if destroys && may_have_key() {
-            let failure = "the lock key could not be destroyed, so repeat this command";
-            if outcome.as_ref().is_err_and(|why| why.client_error().is_some()) {
-                self.note(format!("warning: {failure}"));
-            }
-            return outcome.and(Err(usage!("{failure}")));
-        }
         let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);
         if let Some(why) = outcome.as_ref().err().and_then(TaskError::client_error)
             && withdrawals.iter().all(is_enforced)
             && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
         {
+            if destroys && may_have_key() {
+                self.note("warning: the lock key could not be destroyed, so repeat this command");
+                return outcome;
+            }
             if !destroys && !locked.is_empty() && withdrawals.iter().any(|withdrawal| !earlier.contains(withdrawal)) {
                 self.note(format!(
                     "warning: no key was destroyed, because this profile has locked only {locked:?}. It will still send the \

@@ -176,6 +176,13 @@ impl StateFile {
         Ok(files::read_optional_json(&self.path.with_file_name(KEYRING_FILE), "a list of locks")?.unwrap_or_default())
     }
 
+    /// Returns the names of the secrets for which a contract's lineage has lock keys.
+    pub(crate) fn locked_secrets(&self, contract: &str) -> Result<Vec<String>> {
+        let mut keyrings = self.keyrings()?;
+        let keyring = self.read()?.first_contract(contract).and_then(|first| keyrings.remove(first));
+        Ok(keyring.unwrap_or_default().names())
+    }
+
     /// Changes a lineage's keyring. Call this within [`Self::update`], which holds the lock.
     pub(super) fn change_keyring<T>(&self, first: &str, change: impl FnOnce(&mut Keyring) -> Result<T>) -> Result<T> {
         let before = self.keyrings()?;

@@ -381,9 +381,8 @@ fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<(
             suites::run(Command::new("umount").arg(&keyring))?.expect_success("umount")?;
             Ok(failed.stdout)
         };
-        let removal = format!("secret delete {CONTRACT} stuck --yes");
-        fails_with(&keyring, &removal)?;
-        world.run_with("off", &world.profile, &removal)?;
+        fails_with(&keyring, &format!("secret delete {CONTRACT} stuck"))?;
+        world.run_with("off", &world.profile, &format!("secret delete {CONTRACT} stuck --yes"))?;
 
         let profiles = world.point(&world.profile, 0)?;
         let offline = client::Profile { url: "https://127.0.0.1:1".into(), ..profiles.load(&world.profile)? };
