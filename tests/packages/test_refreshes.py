@@ -85,19 +85,31 @@ def test_d246_refresh_stops_exactly_the_queries_that_it_would_falsify(everybody:
     assert [round(groups[campaign], -2) for campaign in ("10", "11", "12")] == [300] * 3
 
 
-def test_d245_one_party_cannot_take_over_the_name_of_a_query(everybody: Partners) -> None:
-    ada, birch = everybody["ada"], everybody["birch"]
+def test_d245_fewer_parties_cannot_take_over_the_name_of_a_query(everybody: Partners) -> None:
+    ada, birch, helio = everybody["ada"], everybody["birch"], everybody[HOST]
     export(ada, range(9, 11))
     ada.type("cgs data provide stats mailings.csv --person person --name letters")
     (ada.home / "all.sql").write_text("SELECT count(*) FROM letters")
-    ada.run("cgs query propose stats all.sql --rho 0.1 --vote")
-    birch.type("cgs review stats")
-    (ada.home / "copy.json").write_text(json.dumps(ada.json("cgs user-document show stats.all")["data"]))
-    ada.run("cgs user-document create stats.all.v2 --contract stats --file copy.json --approver ada")
-    ada.run("cgs user-document propose stats.all.v2")
-    ada.type("cgs review stats")
-    assert "stats.all.v2" in birch.run("cgs query run stats all", code=2)
-    release(everybody, "cgs query run stats stats.all --review")
+    ada.run("cgs query propose stats all.sql --name model --rho 0.05")
+    (ada.home / "copy.json").write_text(json.dumps(ada.json("cgs user-document show stats.model")["data"]))
+
+    def approve() -> None:
+        for party in (ada, birch, helio):
+            party.type("cgs review stats")
+
+    for id, approvers in (("stats.all", ("ada", "birch", HOST)), ("stats.all.v2", ("ada", "birch"))):
+        ada.run(f"cgs user-document create {id} --contract stats --file copy.json")
+        ada.run(f"cgs user-document propose {id} --approver {' --approver '.join(approvers)}")
+    approve()
+    assert "approved stats.all.v2" in birch.run("cgs query run stats all", code=2)
+    release(everybody, "cgs query run stats stats.all.v2 --review")
+
+    # An ordinary proposal includes the earlier approvers.
+    ada.run("cgs query propose stats all.sql --rho 0.04")
+    approve()
+    assert "approved stats.all.v2" in helio.run("cgs result open stats all", code=2)
+    release(everybody, "cgs query run stats all --review")
+    assert "stats.all.v3" in helio.run("cgs result open stats all")
 
 
 def test_d245_name_opens_only_the_newest_run_and_only_a_success_exits_with_0(everybody: Partners) -> None:

@@ -182,7 +182,7 @@ async fn contract_of_last_run(args: &AskArgs, session: &Session, context: &Conte
     for version in versions.into_iter().flat_map(|versions| versions.voted().iter().skip(1).rev()) {
         let document = match fetch_query(version, &args.analysis, session).await {
             Ok(document) => document,
-            Err(why @ TaskError::Client(_)) => return Err(why),
+            Err(why @ (TaskError::Client(_) | TaskError::Argument(_))) => return Err(why),
             Err(_) => continue,
         };
         let parameters = args.values_for(&document)?;

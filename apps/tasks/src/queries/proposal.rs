@@ -106,7 +106,15 @@ impl NewQuery {
         if !self.is_in(&document) {
             return Ok(None);
         }
-        let approvers = service.usual_approvers(&self.contract, &document.data).await?;
+        let mut approvers = service.usual_approvers(&self.contract, &document.data).await?;
+        let name = versions::name_of(&self.contract, &self.id);
+        if self.id.starts_with(&format!("{}.{name}.v", self.contract)) {
+            // Otherwise, the name would not select this version.
+            for earlier in Box::pin(versions::approved(service, &self.contract, name)).await? {
+                let others = earlier.approvers.into_iter().flatten().filter(|other| !approvers.contains(other));
+                approvers.extend(others.collect::<Vec<_>>());
+            }
+        }
         service.propose_user_document(&document, &approvers).await?;
         Ok(Some(approvers))
     }

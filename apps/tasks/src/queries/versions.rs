@@ -15,32 +15,49 @@ const PROBED_AT_ONCE: usize = 32;
 
 /// Returns the name that all versions of the query in the document `id` share.
 pub fn name_of<'a>(contract: &str, id: &'a str) -> &'a str {
-    let name = id.strip_prefix(contract).and_then(|rest| rest.strip_prefix('.')).unwrap_or(id);
+    let Some(name) = id.strip_prefix(contract).and_then(|rest| rest.strip_prefix('.')) else { return id };
     let is_version = |number: &str| number.parse().is_ok_and(|number: u32| (2..=MAX_VERSIONS).contains(&number));
     name.rsplit_once(".v").filter(|(_, number)| is_version(number)).map_or(name, |(name, _)| name)
 }
 
-/// Returns the newest approved version of the query `name`, unless that is the first. Fails if that lacks an approver of an
-/// earlier version, because any party can store a document with the next number.
+/// Returns the newest approved version of the query `name`, unless that is the first. See [`check_selectable`].
 pub async fn newest_later(service: &Service, contract: &str, name: &str) -> Result<Option<UserDocument>> {
-    let numbers = later_numbers(service, contract, name).await?;
-    if numbers.is_empty() {
+    // A full ID has no versions.
+    if name.starts_with(&format!("{contract}.")) {
         return Ok(None);
     }
-    let ids = [1].into_iter().chain(numbers).map(|number| document_id(contract, name, number));
-    let all = fetch_all(ids.map(|id| fetch(service, id)).collect()).await?;
-    let mut approved: Vec<_> = all.into_iter().flatten().filter(|document| is_approved(document, contract)).collect();
-    let Some(newest) = approved.pop().filter(|newest| newest.id != document_id(contract, name, 1)) else {
+    let mut all = approved(service, contract, name).await?;
+    let Some(newest) = all.last().filter(|newest| newest.id != document_id(contract, name, 1)) else {
         return Ok(None);
     };
-    match approved.iter().rfind(|earlier| !has_approvers_of(&newest, earlier)) {
-        Some(earlier) => Err(argument!(
-            "{name} is ambiguous, because not everybody who approved {} has approved {}. Pass one of these IDs",
-            earlier.id,
-            newest.id
-        )),
-        None => Ok(Some(newest)),
+    check_among(&all, name, &newest.id)?;
+    Ok(all.pop())
+}
+
+/// Fails unless everybody who approved an earlier version of the query `name` has approved the later version `id`. Any
+/// party can store a document with the next number.
+pub async fn check_selectable(service: &Service, contract: &str, name: &str, id: &str) -> Result {
+    check_among(&approved(service, contract, name).await?, name, id)
+}
+
+fn check_among(approved: &[UserDocument], name: &str, id: &str) -> Result {
+    let selected = approved.iter().find(|document| document.id == id);
+    let mut earlier = approved.iter().take_while(|document| document.id != id);
+    if selected.is_some_and(|selected| earlier.all(|earlier| has_approvers_of(selected, earlier))) {
+        return Ok(());
     }
+    Err(argument!(
+        "{name} is ambiguous, because not all approvers of its earlier versions have approved {id}. Pass a full ID"
+    ))
+}
+
+/// Returns the approved versions of the query `name` in order, or nothing if it has only one version.
+pub(super) async fn approved(service: &Service, contract: &str, name: &str) -> client::Result<Vec<UserDocument>> {
+    let later = later_numbers(service, contract, name).await?;
+    let first = (!later.is_empty()).then_some(1);
+    let ids = first.into_iter().chain(later).map(|number| document_id(contract, name, number));
+    let all = fetch_all(ids.map(|id| fetch(service, id)).collect()).await?;
+    Ok(all.into_iter().flatten().filter(|document| is_approved(document, contract)).collect())
 }
 
 async fn fetch(service: &Service, id: String) -> client::Result<Option<UserDocument>> {
@@ -82,9 +99,13 @@ mod tests {
 
     #[test]
     fn versions_share_a_name() {
-        for (id, name) in
-            [("a.reach", "reach"), ("a.reach.v2", "reach"), ("a.reach.v1", "reach.v1"), ("a.v2", "v2"), ("ab", "ab")]
-        {
+        for (id, name) in [
+            ("a.reach", "reach"),
+            ("a.reach.v2", "reach"),
+            ("a.reach.v1", "reach.v1"),
+            ("a.v2", "v2"),
+            ("ab.v2", "ab.v2"),
+        ] {
             assert_eq!(name_of("a", id), name);
         }
     }

@@ -9,7 +9,7 @@ use tasks::{
     data::tables::replaced_contracts,
     error::{Result, TaskError, argument, usage},
     jobs::Run,
-    queries::versions::{name_of, newest_later},
+    queries::versions::{check_selectable, name_of},
 };
 
 use crate::{
@@ -82,8 +82,7 @@ pub(super) async fn find_newest(
         return found;
     };
     if newest.analysis.starts_with(&format!("{version}.{named}.v")) {
-        // Fails if another party has taken the name over.
-        Box::pin(newest_later(session, version, named)).await?;
+        Box::pin(check_selectable(session, version, named, &newest.analysis)).await?;
     }
     if version != contract {
         context.note(format!("note: this result belongs to {}", one_line(version)));
