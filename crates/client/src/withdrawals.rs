@@ -88,6 +88,18 @@ impl Service {
         outcome.and(withdrawals.iter().try_for_each(|withdrawal| self.check_key_destroyed(withdrawal)))
     }
 
+    /// Destroys the profile's lock key for a secret, if it knows `contract` as a version of a contract that it countersigns.
+    ///
+    /// # Errors
+    /// [`ClientError::Local`] if the key may remain.
+    pub fn destroy_lock_key(&self, contract: &str, name: &str) -> Result<()> {
+        let deletion = AccessWithdrawal::secret(contract, name);
+        match self.countersigning_file().map(|file| file.destroy_locks(&deletion)) {
+            Some(Err(_)) => self.check_key_destroyed(&deletion),
+            _ => Ok(()),
+        }
+    }
+
     /// Fails if the profile may still have a lock key for a secret that `withdrawal` deletes (D243).
     fn check_key_destroyed(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
         let Some((file, (contract, name))) = self.countersigning_file().zip(withdrawal.deleted_secret()) else {

@@ -60,7 +60,7 @@ impl Context {
             && withdrawals.iter().all(is_enforced)
             && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
         {
-            if destroys && may_have_key() {
+            if may_have_key() {
                 self.note("warning: the lock key could not be destroyed, so repeat this command");
                 return outcome;
             }

@@ -112,8 +112,13 @@ impl<'a> Removal<'a> {
                 // The deletion below repeats this, and reports a failure.
                 let _ = destroy_salts_in(&directory, &contracts, Some(name));
             }
+            // The profile may not know yet that the latest version continues the one under which it has locked the data.
+            let destroyed =
+                self.withdrawals.iter().filter_map(AccessWithdrawal::deleted_secret).try_for_each(|(_, key)| {
+                    self.lineage.contracts().try_for_each(|contract| owner.service.destroy_lock_key(contract, key))
+                });
             // The withdrawals come first, so that they wait neither for the store nor for an upload.
-            owner.service.withdraw_access(&self.withdrawals).await?;
+            owner.service.withdraw_access(&self.withdrawals).await.and(destroyed)?;
             let deleted = delete_objects(&self.lineage, name, self.is_table, owner).await?;
             guarantee::report_withdrawals(&self.contract, &self.withdrawals, owner.service, owner.reporter).await;
             Ok(deleted)

@@ -179,6 +179,9 @@ impl StateFile {
     /// Returns the names of the secrets for which a contract's lineage has lock keys.
     pub(crate) fn locked_secrets(&self, contract: &str) -> Result<Vec<String>> {
         let mut keyrings = self.keyrings()?;
+        if keyrings.is_empty() {
+            return Ok(Vec::new());
+        }
         let keyring = self.read()?.first_contract(contract).and_then(|first| keyrings.remove(first));
         Ok(keyring.unwrap_or_default().names())
     }

@@ -417,6 +417,31 @@ fn d243_removal_and_departure_destroy_the_keys_before_they_connect() -> Result<(
 
 #[test]
 #[ignore = "needs user namespaces, /dev/fuse"]
+fn d243_removal_destroys_the_key_even_if_the_profile_has_missed_a_replacement() -> Result<()> {
+    isolated(async |host| {
+        let world = World::start(&host).await?;
+        world.provide("the rows")?;
+        let members = &world.strict.service.consortium.members;
+        let mut terms = study::terms(&[&members[0], &members[1]], 1);
+        terms["replaces"] = json!(CONTRACT);
+        let contract = json!({"data": "text", "terms": terms});
+        let api = world.node(0).api(Some(&members[1]))?;
+        api.put("/app/contracts/next", &contract).await?.expect_status(200)?;
+        world
+            .strict
+            .service
+            .pass(&[action("set_contract", &json!({"contractId": "next", "contract": contract}))])
+            .await?;
+        api.post("/app/contracts/next/secrets/rows/delete").await?.expect_status(200)?;
+        assert_eq!(world.keyring(&world.profile)?.0, ["rows"]);
+        world.succeed(&format!("data remove {CONTRACT} rows"))?;
+        assert!(world.keyring(&world.profile)?.0.is_empty());
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
 fn d243_recovery_needs_the_owners_approval_and_a_new_clean_room() -> Result<()> {
     isolated(async |host| {
         let mut world = World::start(&host).await?;
