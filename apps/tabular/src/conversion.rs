@@ -22,6 +22,7 @@ use crate::{
     key::KeyCensus,
     misfits::Misfits,
     repeats::Repeats,
+    typed::Doubts,
 };
 
 /// Maximum number of people whose rows are counted exactly. With more people than this, duplicate or excess rows can go
@@ -111,7 +112,7 @@ fn write_table(
     let mut misfits = Misfits::default();
     let mut line = Vec::new();
     let mut people = (table.rows == Rows::One).then(|| Repeats::new(MAX_TRACKED_PEOPLE));
-    let mut keys = KeyCensus::new(table.person.key(), is_reported);
+    let mut keys = KeyCensus::new(table.key_in_files(), is_reported);
     let mut outcomes = Vec::new();
     let mut report = ConversionReport::new(table);
     while let Some(row) = file.next_row()? {
@@ -164,6 +165,7 @@ fn write_table(
     converted.warnings.extend(notes.into_iter().chain(undescribed_encoding).map(TableWarning::File));
     converted.warnings.extend(keys.notes().into_iter().map(TableWarning::Key));
     report.complete(&mut converted);
+    converted.questions.extend(Doubts::about_zeros(table, keys.padded_rows()));
     file.locate(&mut misfits, &mut converted.warnings);
     misfits.excessive = report.excessive_adjustments();
     misfits.questions.clone_from(&converted.questions);

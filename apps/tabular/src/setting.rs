@@ -28,8 +28,6 @@ pub enum Setting {
     Region,
     /// The matching rule for letter case.
     LetterCase,
-    /// The matching rule for leading zeros.
-    LeadingZeros,
     /// The matching rule for Gmail addresses.
     Gmail,
 }
@@ -96,7 +94,6 @@ impl TableWarning {
             Self::Key(KeyNote::Collisions { kind: PersonKind::Id, .. } | KeyNote::CaseKept) => {
                 Some(Setting::LetterCase)
             }
-            Self::Key(KeyNote::LeadingZeros { .. }) => Some(Setting::LeadingZeros),
             Self::Key(KeyNote::GmailDots { .. } | KeyNote::AssumedHash { .. }) => Some(Setting::Gmail),
             Self::Key(KeyNote::AssumedRegion { .. } | KeyNote::UnknownRegion) => Some(Setting::Region),
             _ => None,
@@ -136,7 +133,6 @@ mod tests {
             assert_eq!(why.settings(), settings, "{why}");
         }
         for (warning, setting) in [
-            (TableWarning::Key(KeyNote::LeadingZeros { rows: 2 }), Setting::LeadingZeros),
             (TableWarning::Key(KeyNote::GmailDots { rows: 2 }), Setting::Gmail),
             (TableWarning::Key(KeyNote::CaseKept), Setting::LetterCase),
             (TableWarning::Key(KeyNote::UnknownRegion), Setting::Region),

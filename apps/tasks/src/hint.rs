@@ -215,7 +215,6 @@ fn import_words(setting: Setting) -> &'static str {
         Setting::Raw => "You can also store the data without importing it",
         Setting::Region => "Choose the region in the description",
         Setting::LetterCase => "The description can keep the letter case",
-        Setting::LeadingZeros => "The description can remove leading zeros",
         Setting::Gmail => "The description can apply Gmail's rules",
     }
 }

@@ -162,9 +162,6 @@ pub(crate) fn import(setting: Setting) -> &'static str {
             r#"Pass it as in `cgs table describe --region DE`, or set "matching": {"region": "DE"} under "person""#
         }
         Setting::LetterCase => r#"In a description, the rule is "matching": {"case": "keep"} under "person""#,
-        Setting::LeadingZeros => {
-            r#"In a description, the rule is "matching": {"leadingZeros": "remove"} under "person""#
-        }
         Setting::Gmail => r#"In a description, the rule is "matching": {"gmail": true} under "person""#,
     }
 }

@@ -7,11 +7,10 @@ use itertools::Itertools as _;
 
 use super::vocabulary::{suggests_email, suggests_personal_names, suggests_phone};
 use crate::{
-    ContractKey, JoinKey, KeyNote, LetterCase, Matching, Omitted, PersonKind, Removal,
+    ContractKey, JoinKey, KeyNote, LetterCase, Matching, Omitted, PersonKind,
     key::{Identifier, KeyReader, PhoneShape, apply_gmail_rule, is_email, is_hex_hash, is_placeholder, read_hash},
     repeats::Repeats,
     tally::PersonHash,
-    values::is_digits,
 };
 
 /// The share of a column's values that must be of one kind for the column to have that kind. The other values are then
@@ -111,7 +110,6 @@ pub(super) struct KeyProposal {
     has_case_collision: bool,
     exact: Repeats,
     lower_case: Repeats,
-    leading_zeros: u64,
     gmail_dots: u64,
 }
 
@@ -160,7 +158,6 @@ impl KeyProposal {
             has_case_collision: false,
             exact: Repeats::new(MAX_REMEMBERED_KEYS),
             lower_case: Repeats::new(MAX_REMEMBERED_KEYS),
-            leading_zeros: 0,
             gmail_dots: 0,
         })
     }
@@ -189,8 +186,6 @@ impl KeyProposal {
                 if first.is_none() && self.spellings.len() < MAX_REMEMBERED_KEYS {
                     self.spellings.insert(lower_case_hash, exact_hash);
                 }
-                let is_padded = key.len() > 1 && key.starts_with('0') && is_digits(&key);
-                self.leading_zeros += u64::from(is_padded);
             }
             PersonKind::Email => self.gmail_dots += u64::from(apply_gmail_rule(&key).is_some()),
             _ => {}
@@ -205,10 +200,6 @@ impl KeyProposal {
         if self.has_case_collision && !self.is_declared && !self.has_names {
             key.matching.case = LetterCase::Keep;
             notes.push(KeyNote::CaseKept);
-        }
-        if self.leading_zeros > 0 && key.matching.leading_zeros == Removal::Keep {
-            let rows = self.leading_zeros;
-            notes.push(KeyNote::LeadingZeros { rows });
         }
         if self.gmail_dots > 0 {
             notes.push(KeyNote::GmailDots { rows: self.gmail_dots });

@@ -30,6 +30,9 @@ pub(crate) struct KeyCensus {
     keys: HashMap<u64, TrackedKey, RandomState>,
     is_tracking: bool,
     rows: u64,
+    /// The rows whose key has only digits, and those of them that start with a zero.
+    numbers: u64,
+    padded: u64,
     placeholders: u64,
     /// The number of summary rows, and the line of the first.
     totals: Option<(u64, u64)>,
@@ -56,6 +59,8 @@ impl KeyCensus {
             keys: HashMap::default(),
             is_tracking,
             rows: 0,
+            numbers: 0,
+            padded: 0,
             placeholders: 0,
             totals: None,
             collisions: None,
@@ -83,6 +88,9 @@ impl KeyCensus {
     fn track(&mut self, text: &str, key: &str, line: u64) {
         self.rows += 1;
         let kind = self.reader.0.kind;
+        let is_number = kind == PersonKind::Id && is_digits(key);
+        self.numbers += u64::from(is_number);
+        self.padded += u64::from(is_number && key.len() > 1 && key.starts_with('0'));
         let hash = self.hasher.hash_one(self.reader.comparable(key));
         // The notations of a hash cannot merge different people.
         let spelling = if kind.is_hashed() { hash } else { self.hasher.hash_one(text) };
@@ -94,13 +102,17 @@ impl KeyCensus {
         } else if self.keys.len() < MAX_TRACKED_KEYS {
             let tracked = TrackedKey { spelling: Some(spelling), rows: 1, first_line: line };
             self.keys.insert(hash, tracked);
-            let is_number = kind == PersonKind::Id && is_digits(key);
             let excess = key.trim_start_matches('0').get(SPREADSHEET_DIGITS..);
             if let Some(excess) = excess.filter(|excess| is_number && !excess.is_empty()) {
                 self.long_ids += 1;
                 self.rounded_ids += u64::from(excess.bytes().all(|byte| byte == b'0'));
             }
         }
+    }
+
+    /// Returns the number of rows whose ID is a number with leading zeros. Among codes such as `0a41`, those are chance.
+    pub(crate) fn padded_rows(&self) -> u64 {
+        if self.numbers * 2 > self.rows { self.padded } else { 0 }
     }
 
     pub(crate) fn notes(&self) -> Vec<KeyNote> {

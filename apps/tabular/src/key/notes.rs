@@ -55,13 +55,6 @@ pub enum KeyNote {
          remove the rule."
     )]
     CaseKept,
-    /// Some `rows` have an ID with leading zeros, which are kept.
-    #[display(
-        "{} an ID with leading zeros. The zeros are kept, so 000123 does not match 123 in another table. To match \
-         them, both tables must ignore leading zeros.",
-        pluralise(*rows, "row has", "rows have")
-    )]
-    LeadingZeros { rows: u64 },
     /// Some `rows` have an address that the Gmail rule would change, but the rule is off.
     #[display(
         "{} a Gmail address with dots or a +suffix. Some systems, such as Google Ads, remove the dots before hashing. \

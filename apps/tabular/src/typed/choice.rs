@@ -72,6 +72,13 @@ pub(super) enum ChosenType {
     Decimal,
 }
 
+impl ChosenType {
+    /// Returns whether a table for queries accepts this type for the IDs of people.
+    pub(super) fn suits_ids(self) -> bool {
+        matches!(self, Self::Exactly(ValueType::Integer | ValueType::Text))
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flag {
     /// Values without a digit are missing among numbers and dates.
@@ -152,7 +159,7 @@ impl ColumnChoice {
         for flag in [Flag::Removed, Flag::AnyUnit, Flag::Capped, Flag::Person] {
             others.remove(flag);
         }
-        others.kind.is_none() && others.first_year.is_none() && others.flags == 0
+        others.kind.is_none_or(ChosenType::suits_ids) && others.first_year.is_none() && others.flags == 0
     }
 
     pub(super) fn suits_jobs(&self) -> bool {

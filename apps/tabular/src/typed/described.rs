@@ -1,11 +1,12 @@
 //! The questions about a table for queries, and the changes to its description that answer them (D247).
 
 use super::{
-    choice::{ColumnChoice, Flag},
+    choice::{ChosenType, ColumnChoice, Flag},
     error::{Question, QuestionKind},
     survey::CodeCensus,
+    value_type::ValueType,
 };
-use crate::{Column, MAX_ROW_LIMIT, Table, guess::step, wording::pluralise};
+use crate::{Column, JoinKey, MAX_ROW_LIMIT, PersonKind, Removal, Table, guess::step, wording::pluralise};
 
 /// The share of a column's sum that its range can change without a question.
 const MAX_CAPPED_SHARE: f64 = 0.01;
@@ -85,6 +86,18 @@ impl Doubts {
         }
     }
 
+    /// Returns the question about the `rows` whose ID has leading zeros.
+    pub(crate) fn about_zeros(table: &Table, rows: u64) -> Option<Question> {
+        let who = pluralise(rows, "row has", "rows have");
+        let explanation = format!("{who} an ID with leading zeros, so 0123 would not match 123 in another table.");
+        let choices = [
+            ("integer", "Remove the zeros. Every owner whose IDs have them must choose this."),
+            ("text", "Keep the zeros. Every owner's IDs must have as many, and keep them."),
+        ];
+        let is_open = rows > 0 && table.id_type().is_none();
+        is_open.then(|| ask(QuestionKind::LeadingZeros, table.person.header(), &explanation, &choices))
+    }
+
     /// Returns the question about the `people` with more rows than the limit, of whom the busiest has `most`.
     pub(crate) fn about_rows(table: &Table, people: u64, most: u32) -> Option<Question> {
         let limit = table.row_limit();
@@ -113,6 +126,21 @@ fn ask(kind: QuestionKind, column: &str, explanation: &str, choices: &[(&str, &s
 }
 
 impl Table {
+    /// Returns the type that the owner has chosen for the IDs of people.
+    fn id_type(&self) -> Option<ChosenType> {
+        self.answers.get(&self.person.column)?.kind
+    }
+
+    /// Returns the rules by which the person column is read. Unlike a matching rule, the answer `integer` only says how
+    /// this owner writes its IDs, so other tables need not agree on it.
+    pub(crate) fn key_in_files(&self) -> JoinKey {
+        let mut key = self.person.key();
+        if self.id_type() == Some(ChosenType::Exactly(ValueType::Integer)) {
+            key.matching.leading_zeros = Removal::Remove;
+        }
+        key
+    }
+
     /// Applies a choice to the column with this name or header. Returns `None` if there is no such column, and
     /// otherwise whether the whole choice suits it. The caller must [check](Self::check) the description afterwards.
     pub fn apply(&mut self, named: &str, choice: &ColumnChoice) -> Option<bool> {
@@ -128,6 +156,8 @@ impl Table {
         let name = if is_named(&self.person.column, self.person.header()) {
             take(Flag::Capped);
             rest.remove(Flag::Person);
+            let has_ids = self.person.key().kind == PersonKind::Id;
+            answers.kind = rest.kind.take_if(|kind| has_ids && kind.suits_ids());
             self.most_rows = rest.row_limit.take().or(self.most_rows);
             self.person.column.clone()
         } else if choice.has(Flag::Removed) {

@@ -188,7 +188,7 @@ pub enum QuestionKind {
     NumberForm,
     /// Numbers have different currency symbols, or only some are percentages.
     Units,
-    /// Numbers with decimals have leading zeros.
+    /// Numbers with decimals, or the IDs of people, have leading zeros.
     LeadingZeros,
     /// A spreadsheet has shortened numbers.
     ShortenedNumbers,

@@ -138,7 +138,7 @@ fn proposal_states_what_it_assumes_about_the_key() {
         (file("hash", &hashes), plain("email-sha256"), assumed("email-sha256")),
         (file("hash", &encoded), plain("email-sha256"), assumed("email-sha256")),
         (file("email", ["a.nn@gmail.com", "bob@gmail.com"]), plain("email"), vec![KeyNote::GmailDots { rows: 1 }]),
-        (file("mrn", ["000123", "124"]), plain("id"), vec![KeyNote::LeadingZeros { rows: 1 }]),
+        (file("mrn", ["000123", "124"]), plain("id"), vec![]),
         (file("user", ["ann@ada.example", "bob"]), plain("id"), vec![mixed]),
         // A phone number does not compete with a column that could be used before phone numbers were recognised.
         (file("customer_id,phone", ["1,+15550000001", "2,+15550000002"]), plain("id"), vec![]),

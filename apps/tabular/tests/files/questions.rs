@@ -1,5 +1,6 @@
 //! Tests that a doubt which could change a figure is a question, whose answer holds for later files (D247).
 
+use itertools::Itertools;
 use tabular::{
     Table, convert_leaving_out, guess,
     typed::{ImportError, Options, Question, QuestionKind as Kind},
@@ -55,6 +56,24 @@ fn d247_each_answer_settles_its_question_for_queries() {
     let mut table = proposed(&sparse);
     table.apply("v", &"range:0..50000".parse().unwrap());
     assert_eq!(converted(&table, &sparse).1.matches("\t40000\n").count(), 18);
+}
+
+#[test]
+fn d247_padded_ids_match_unpadded_ones_once_the_owner_says_so() {
+    let ids = |width: usize| format!("email,v\n{}", (9001..11_000).map(|id| format!("{id:0width$},1\n")).join(""));
+    let (plain, padded) = (ids(0), ids(5));
+    let (questions, expected) = converted(&proposed(&plain), &plain);
+    assert_eq!(questions, []);
+    // The zeros can also appear in a later file.
+    for mut table in [proposed(&padded), proposed(&plain)] {
+        assert_eq!(converted(&table, &padded).0[0].kind, Kind::LeadingZeros);
+        for (answer, is_equal) in [("text", false), ("integer", true)] {
+            assert_eq!(table.apply("email", &answer.parse().unwrap()), Some(true));
+            let (questions, rows) = converted(&table, &padded);
+            assert_eq!((questions.len(), rows == expected), (0, is_equal), "{answer}");
+        }
+        assert!(table.person.key().joins(&proposed(&plain).person.key()));
+    }
 }
 
 #[test]

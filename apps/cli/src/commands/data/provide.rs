@@ -194,7 +194,7 @@ async fn send_all(args: &ProvideArgs, name: &str, source: Source, session: &Sess
         }
         if args.queries.is_given() && args.is_for_jobs(current) {
             return Err(argument!(
-                "for a table for queries, --column chooses neither types nor rows. Use --description instead"
+                "for a table for queries, --column chooses no rows, and a type only for the IDs of people. Use --description instead"
             ));
         }
         current.handling(args.wish(current), false).map_err(|why| {
