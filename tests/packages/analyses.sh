@@ -48,7 +48,7 @@ for part in 'Share [1, 2]' '(of the groups shown)' 'lists 1 of the groups' '"Sha
     expect 0 "$part" query run sample top --wait
 done
 
-# A recipient reads the selected figure below the SQL, and learns how old the tables are.
+# A recipient reads the selected figure below the SQL, with the same notes in an export.
 echo 'SELECT STDDEV(age) AS spread FROM patients WHERE person IN (SELECT person FROM checkups WHERE isodow(day) < 6)' >spread.sql
 ada query propose sample spread.sql --bound mean_age=0..100
 for party in ada birch; do
@@ -63,7 +63,7 @@ grep '^  | SELECT STDDEV(age) AS spread' spread.txt
 grep -x 'Spread \[[0-9, ]*\]' spread.txt
 grep '"Spread","Spread low","Spread high","remark","note".$' spread.csv
 for file in spread.txt spread.csv; do
-    grep 'Computed from checkups of ' $file
+    grep 'Dates of checkups.day outside' $file
 done
 
 # draft LANGUAGE GROUPING

@@ -122,11 +122,11 @@ class Pool(Consortium):
         """Waits until a runner has logged this text, and returns all that have."""
         return wait_for(lambda: [runner for runner in self.runners if text in runner.log()])
 
-    def review(self, run: str) -> dict[str, Any]:
-        """Waits for a run's result, approves it, and returns its output."""
+    def review(self, run: str, code: int = 0) -> dict[str, Any]:
+        """Waits for a run's result, approves it, and returns its output. Opening it must exit with `code`."""
         self.logging(f"answered run {run}")
         self.accept_item("ada", f"study {run} --to reviewed-{run}")
-        return dict(self.query(f"result open study {run}"))
+        return dict(json.loads(self.call("ada", f"result open study {run} --output json", code).stdout))
 
     def audit(self) -> None:
         """Has both audits replay the ledger. Each fails if it finds an inconsistency."""

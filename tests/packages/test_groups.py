@@ -176,7 +176,7 @@ def test_withdrawal_stops_all_members_even_if_the_leader_does_not_react(pool: Po
 
 def test_limit_on_a_worker_is_the_private_outcome_of_the_run(pool: Pool) -> None:
     run = start(pool, "hungry", "greedy")
-    result = pool.review(run)
+    result = pool.review(run, 13)
     assert (result["outcome"], result["files"]) == ("scratch_limit", [])
     assert "On worker 2" in str(result["notes"])
     assert "[worker 2]\nAnn Secret" in result["stderr"]

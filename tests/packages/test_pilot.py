@@ -104,7 +104,7 @@ def check_old_names(everybody: Partners) -> None:
     again = everybody["birch"].type("cgs job run study spend --review")
     assert "This command applies to study-2" in again and "before birch can read it" in again
     assert "lungs" not in again + everybody["birch"].run("cgs review")
-    assert "has not been approved" in everybody["ada"].run("cgs result open study spend")
+    assert "To open an earlier one" in everybody["ada"].run("cgs result open study spend", code=1)
     for _ in range(2):
         for name in ("ada", "cedar", "birch"):
             everybody[name].type("cgs review")

@@ -46,7 +46,6 @@ QUERIES = (
 """A query never sees the rows without a person, which is a loss of every answer, so none of these reads them."""
 QUESTIONS = {
     ("outliers", "orders"): ("--column", "amount=range:-5000..1000000"),
-    ("missing code", "customers"): ("--column", "age=missing:-99"),
     ("stray quotes", "orders"): ("--unquoted",),
 }
 """The option that a table for queries must ask for."""
@@ -56,6 +55,7 @@ name=$1
 shift
 "$CGS_BIN" --profile ada data provide trial "$@" --description "$name.json" --publish-values --to "$CGS_DATA_DIR"
 "$CGS_BIN" data open "ada/$name" --to - > "$name.rows"
+"$CGS_BIN" --profile ada user-document show "trial.$name" --output json > "$name.signed"
 """
 
 
@@ -118,10 +118,13 @@ def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iter
         if options:
             cgs(directory, *dev, path, refusal=options[-1])
         cgs(directory, *dev, path, *options)
-        yield Table.of(name, json.loads(description.read_text())["table"]), directory / f"{name}.rows"
+        signed = json.loads((directory / f"{name}.signed").read_text())["data"]["table"]
+        yield Table.of(name, signed), directory / f"{name}.rows"
 
 
 def check_queries(tables: dict[str, list[Row]], files: dict[str, Path], quirk: str | None, directory: Path) -> None:
+    # The description that the owner signs declares the code as missing.
+    tables = tables | {"customers": [row | {"age": None} if row["age"] == -99 else row for row in tables["customers"]]}
     described = {}
     with Database(directory, memory=256 << 20, threads=1) as database:
         for table, path in imported(files, quirk, directory):

@@ -138,10 +138,8 @@ mod tests {
         declared.matching.leading_zeros = Removal::Remove;
         fields.declared =
             Some(ContractKey { table: "orders".into(), column: "customer_id".into(), key: declared.clone() });
-        let [conflict, zeros] = fields.doubts().try_into().unwrap();
-        assert!(
-            conflict.contains("cannot be joined with \"orders\"") && zeros.contains("2 rows have an ID with leading")
-        );
+        let [conflict] = fields.doubts().try_into().unwrap();
+        assert!(conflict.contains("cannot be joined with \"orders\""));
 
         // The Gmail rule is left over from another kind.
         let form = [("key-kind", "id"), ("remove-zeros", "yes"), ("gmail", "yes")];

@@ -68,6 +68,12 @@ impl Workloads {
         fs::read_to_string(self.directory.join(format!("{contract}.log"))).unwrap_or_default()
     }
 
+    /// Approves a handover or a recovery for the founder's locked tables.
+    fn approve_change(&self) -> Result<()> {
+        self.run("consent give jobs")?;
+        self.run("consent give queries").map(drop)
+    }
+
     fn assert_serve(&mut self) -> Result<()> {
         let job = self.run("job run jobs count --review")?;
         assert!(job.contains("3000"), "{job}");
@@ -124,14 +130,14 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         let anchor = save_anchor(&mut strict)?;
         let sidecar = start_room(&host, &strict.service.node, &anchor)?;
         assert_released(&sidecar, &key);
-        let mut assert_all_work = |first: &Node| {
+        let assert_all_work = |first: &Node, workloads: &mut Workloads| {
             assert_released(&sidecar, &key);
             assert_released(&start_room(&host, first, &anchor)?, &key);
             workloads.assert_serve()
         };
 
         reboot(&mut strict).await?;
-        assert_all_work(&strict.service.node)?;
+        assert_all_work(&strict.service.node, &mut workloads)?;
 
         strict.member(2, &["member", "confirm-restart"])?;
         strict.member(1, &["member", "renew"])?;
@@ -139,9 +145,10 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
             .await;
         let first = upgrade(&mut strict, &[])?;
         strict.member(2, &["member", "list"])?;
+        workloads.approve_change()?;
         let backup = strict.service.copy_disk()?;
         reboot(&mut strict).await?;
-        assert_all_work(&first)?;
+        assert_all_work(&first, &mut workloads)?;
 
         // The backup lacks a restart, runs and key releases that the agent and all clean rooms have seen.
         let lost = &mut strict.service.node;
@@ -151,10 +158,14 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         strict.service.node.set_launcher(strict.launcher(NEW));
         strict.service.node.start().await?;
         strict.everyone(&["member", "recover", "--accept-rollback"])?;
+        // The first command shows the loss that the second accepts.
+        workloads.run("review")?;
+        workloads.run("review --accept-rollback")?;
         strict.everyone(&["member", "review"])?;
         strict.everyone(&["member", "confirm"])?;
+        workloads.approve_change()?;
         reboot(&mut strict).await?;
-        assert_all_work(&first)?;
+        assert_all_work(&first, &mut workloads)?;
         strict.assert_keys(&[OLD, NEW], &["bound", "bound", "bound"])
     })
 }
