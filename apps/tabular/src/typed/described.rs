@@ -60,8 +60,9 @@ impl Doubts {
             ),
             Column::Integer { least, most, .. } if share > MAX_CAPPED_SHARE && !answers.has(Flag::Capped) => {
                 let percent = if share > 1.0 { "more than 100".to_owned() } else { format!("{:.0}", 100.0 * share) };
-                let (low, high) = (step(self.extremes.0.floor() as i64), step(self.extremes.1.ceil() as i64));
-                let (low, high) = (if low == 0 { *least } else { low.min(*least) }, high.max(*most));
+                let low = step(self.extremes.0.floor() as i64);
+                let low = if low == 0 { *least } else { low.min(*least) };
+                let high = step(self.extremes.1.ceil() as i64).max(*most);
                 ask(
                     QuestionKind::Range,
                     &format!("Capping the values to the range {least} to {most} would change their sum by {percent}%."),
@@ -146,7 +147,8 @@ impl Table {
     pub fn apply(&mut self, named: &str, choice: &ColumnChoice) -> Option<bool> {
         let is_named = |name: &str, header: &str| name == named || header.eq_ignore_ascii_case(named);
         // Whatever the column takes is moved out of `rest`.
-        let (mut rest, mut answers) = (choice.clone(), ColumnChoice::default());
+        let mut rest = choice.clone();
+        let mut answers = ColumnChoice::default();
         let mut take = |flag| {
             if rest.has(flag) {
                 rest.remove(flag);

@@ -211,7 +211,7 @@ pub(crate) struct Survey {
     distinct_others: Vec<u64>,
     /// The number of `others` that resemble a number or date.
     lookalikes: Occurrences,
-    /// The first of them, with 9 for each digit.
+    /// The first of them, with 9 for each digit and A for each letter.
     lookalike_shape: String,
     /// Whether the agreed type is text only because the column has been empty.
     was_untyped: bool,

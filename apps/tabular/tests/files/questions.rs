@@ -61,7 +61,8 @@ fn d247_each_answer_settles_its_question_for_queries() {
 #[test]
 fn d247_padded_ids_match_unpadded_ones_once_the_owner_says_so() {
     let ids = |width: usize| format!("email,v\n{}", (9001..11_000).map(|id| format!("{id:0width$},1\n")).join(""));
-    let (plain, padded) = (ids(0), ids(5));
+    let plain = ids(0);
+    let padded = ids(5);
     let (questions, expected) = converted(&proposed(&plain), &plain);
     assert_eq!(questions, []);
     // The zeros can also appear in a later file.

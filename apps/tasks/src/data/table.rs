@@ -65,7 +65,8 @@ impl CheckedTable {
     /// Converts the rows without storing them. The inner error is a problem that the owner can settle.
     pub async fn new(description: Table, original: Original, tolerance: Tolerance) -> Result<Result<Self, FileError>> {
         InterruptibleWork::run(move |work| {
-            let (source, leaves_out) = (original.open(), tolerance != Tolerance::Nothing);
+            let source = original.open();
+            let leaves_out = tolerance != Tolerance::Nothing;
             let report = source.and_then(|source| write(&description, leaves_out, source, io::sink(), work));
             let report = report.and_then(|report| tolerance.check(report));
             Ok(report.map(|report| Self { description, original, report, keeps_key: false, gives_consent: false }))

@@ -1,12 +1,13 @@
 //! The versions of a query, which are the documents `CONTRACT.NAME`, `CONTRACT.NAME.v2` and so on.
 
-use client::{ClientError, ContractState, Service, UserDocument};
+use client::{ContractState, Service, UserDocument};
 use itertools::Itertools;
 use protocol::table_documents::{MAX_VERSIONS, document_id};
 
 use super::QueryDefinition;
 use crate::{
     batches::fetch_all,
+    data::tables::find_document,
     error::{Result, argument},
 };
 
@@ -55,16 +56,9 @@ fn check_among(approved: &[UserDocument], name: &str, id: &str) -> Result {
 pub(super) async fn approved(service: &Service, contract: &str, name: &str) -> client::Result<Vec<UserDocument>> {
     let later = later_numbers(service, contract, name).await?;
     let first = (!later.is_empty()).then_some(1);
-    let ids = first.into_iter().chain(later).map(|number| document_id(contract, name, number));
-    let all = fetch_all(ids.map(|id| fetch(service, id)).collect()).await?;
+    let ids = first.into_iter().chain(later).map(|number| document_id(contract, name, number)).collect_vec();
+    let all = fetch_all(ids.iter().map(|id| find_document(service, id)).collect()).await?;
     Ok(all.into_iter().flatten().filter(|document| is_approved(document, contract)).collect())
-}
-
-async fn fetch(service: &Service, id: String) -> client::Result<Option<UserDocument>> {
-    match service.user_document(&id).await {
-        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
-        found => found.map(Some),
-    }
 }
 
 pub(super) fn has_approvers_of(later: &UserDocument, earlier: &UserDocument) -> bool {

@@ -69,7 +69,8 @@ impl Problem {
                 ))
             }),
             FileError::Misfits(misfits) => {
-                let (total, excessive) = (count(misfits.total), changes(&misfits));
+                let total = count(misfits.total);
+                let excessive = changes(&misfits);
                 let values = if total == "1" { "value" } else { "values" };
                 Ok(Self {
                     text: format!("The description does not match {total} {values} in {file}."),
