@@ -10,8 +10,6 @@ mod report;
 
 use std::io::{BufWriter, Write};
 
-use flate2::CrcWriter;
-
 use self::{
     columns::{ColumnConverter, UNKNOWN_MARK},
     report::{ConversionReport, Outcome},
@@ -39,7 +37,7 @@ pub fn convert<'a>(
     source: impl Into<Source<'a>>,
     target: impl Write,
 ) -> Result<ConversionSummary, FileError> {
-    let (converted, misfits) = write_table(table, source.into(), target, Pass::Strict)?;
+    let (converted, misfits) = write_table(table, source.into(), target, false)?;
     if misfits.total > 0 || !misfits.excessive.is_empty() {
         return Err(FileError::Misfits(misfits));
     }
@@ -56,41 +54,17 @@ pub fn convert_leaving_out<'a>(
     source: impl Into<Source<'a>>,
     target: impl Write,
 ) -> Result<ConversionSummary, FileError> {
-    let (converted, misfits) = write_table(table, source.into(), target, Pass::Lenient)?;
+    let (converted, misfits) = write_table(table, source.into(), target, true)?;
     Ok(ConversionSummary { left_out: misfits.total, ..converted })
 }
 
-/// Converts a file once more without a report, and returns whether the output is the one that `first` describes.
-///
-/// # Errors
-/// See [`convert_leaving_out`].
-pub fn convert_again(
-    table: &Table,
-    source: Source<'_>,
-    target: impl Write,
-    first: &ConversionSummary,
-) -> Result<bool, FileError> {
-    let (again, _) = write_table(table, source, target, Pass::Repeated)?;
-    Ok((again.rows, again.checksum) == (first.rows, first.checksum))
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
-    /// The output stops at the first invalid value.
-    Strict,
-    /// Invalid values are omitted.
-    Lenient,
-    /// Invalid values are omitted, and neither people nor changes are counted.
-    Repeated,
-}
-
+/// Unless it `leaves_out` invalid values, the output stops at the first.
 fn write_table(
     table: &Table,
     source: Source<'_>,
     target: impl Write,
-    pass: Pass,
+    leaves_out: bool,
 ) -> Result<(ConversionSummary, Misfits), FileError> {
-    let (leaves_out, is_reported) = (pass != Pass::Strict, pass != Pass::Repeated);
     table.check()?;
     table.person.kind.check_supported()?;
     let fields = Field::all(table)?;
@@ -106,13 +80,13 @@ fn write_table(
         }
     }
 
-    let mut target = BufWriter::with_capacity(64 << 10, CrcWriter::new(target));
+    let mut target = BufWriter::with_capacity(64 << 10, target);
     writeln!(target, "{}", output_names(table).join("\t")).map_err(FileError::Write)?;
     let mut converted = ConversionSummary::default();
     let mut misfits = Misfits::default();
     let mut line = Vec::new();
     let mut people = (table.rows == Rows::One).then(|| Repeats::new(MAX_TRACKED_PEOPLE));
-    let mut keys = KeyCensus::new(table.key_in_files(), is_reported);
+    let mut keys = KeyCensus::new(table);
     let mut outcomes = Vec::new();
     let mut report = ConversionReport::new(table);
     while let Some(row) = file.next_row()? {
@@ -144,9 +118,7 @@ fn write_table(
             continue;
         }
         converted.rows += 1;
-        if is_reported {
-            report.add(&person, &outcomes);
-        }
+        report.add(&person, &outcomes);
         // Stop writing after the first mismatch, because the output will be discarded.
         if misfits.total == 0 || leaves_out {
             target.write_all(&line).map_err(FileError::Write)?;
@@ -160,7 +132,7 @@ fn write_table(
         return Err(FileError::NoRows);
     }
     target.flush().map_err(FileError::Write)?;
-    converted.checksum = target.get_ref().crc().sum();
+    converted.shape = keys.shape();
     let notes = file.notes(|at| fields.iter().any(|(used, _)| *used == at));
     converted.warnings.extend(notes.into_iter().chain(undescribed_encoding).map(TableWarning::File));
     converted.warnings.extend(keys.notes().into_iter().map(TableWarning::Key));
@@ -292,7 +264,7 @@ impl<'a> Field<'a> {
                 Err(Reason::NoChoice) if text.contains(char::REPLACEMENT_CHARACTER) => Err(Reason::Encoding),
                 converted => converted.map(Outcome::Converted),
             },
-            None if text.contains(char::REPLACEMENT_CHARACTER) => Err(Reason::Encoding),
+            None if !text.is_ascii() && text.contains(char::REPLACEMENT_CHARACTER) => Err(Reason::Encoding),
             None => {
                 let Some(key) = keys.read(text, row.line())? else {
                     return Ok(Outcome::Missing);

@@ -28,7 +28,7 @@ use std::{
 };
 
 #[cfg(feature = "formats")]
-pub(crate) use self::parquet::stored::{StoredColumn, StoredFile, StoredKind};
+pub(crate) use self::parquet::stored::{Decoded, StoredColumn, StoredFile, StoredKind};
 pub use self::{
     earlier_reading::Letters,
     error::{FileError, FileFormat, FolderProblem},
@@ -41,7 +41,7 @@ pub(crate) use self::{
     folder::Part,
     layout::{Layout, Reading, positions, rows_of},
     reader::{FileReader, FileStart},
-    record::{CellKind, Record, decode},
+    record::{CellKind, Record, decode, is_composed, trim},
 };
 use self::{
     layout::find_header,
@@ -49,7 +49,7 @@ use self::{
     parts::{Parts, Slot},
     schema::{ColumnType, DescribedColumns},
 };
-use crate::{KeyNote, Misfits, Table, TableWarning, values::is_graphic};
+use crate::{KeyNote, Misfits, Table, TableWarning};
 
 impl Source<'_> {
     /// Returns the hidden cells about which the data owner must decide before the source can be read.
@@ -175,9 +175,10 @@ impl<'a> TableFile<'a> {
     /// Returns the next row, or `None` at the end of the table.
     pub(crate) fn next_row(&mut self) -> Result<Option<Row<'_>>, FileError> {
         let has_row = if self.parts.is_some() { self.advance_in_folder()? } else { self.reader.advance()? };
+        let bytes = self.reader.record.fields.as_slice();
         Ok(has_row.then_some(Row {
             record: &self.reader.record,
-            utf8: std::str::from_utf8(self.reader.record.fields.as_slice()).unwrap_or_default(),
+            utf8: std::str::from_utf8(bytes).ok().filter(|_| is_composed(bytes)).unwrap_or_default(),
             slots: &self.slots,
             width: self.reader.format.is_none().then_some(self.reader.headers.len()),
             chosen_encoding: self.reader.chosen_encoding(),
@@ -256,7 +257,7 @@ impl<'a> TableFile<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row<'a> {
     record: &'a Record,
-    /// All fields, or nothing unless they are UTF-8. One check of the row is much faster than one for each field.
+    /// All fields, or nothing unless they are UTF-8 in NFC. One check of the row is much faster than one for each field.
     utf8: &'a str,
     slots: &'a [Slot],
     /// The number of fields in the header row of a text file. Other formats fix each cell's column, so their rows
@@ -276,12 +277,12 @@ impl<'a> Row<'a> {
     }
 
     /// Returns the decoded and trimmed text of [`Self::field`].
+    #[inline]
     pub(crate) fn text(&self, at: usize) -> Option<Cow<'a, str>> {
         if let Slot::Field(at) = self.slots.get(at)?
             && let Some(text) = self.record.fields.range(*at).and_then(|range| self.utf8.get(range))
-            && is_graphic(text)
         {
-            return Some(text.into());
+            return Some(trim(text).into());
         }
         Some(match decode(self.field(at)?) {
             Cow::Borrowed(text) => text.trim().into(),

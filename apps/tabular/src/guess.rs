@@ -44,6 +44,8 @@ use crate::{
 /// Number of bytes at the start of a file that are used to check the header row and find the person column. The sample
 /// is buffered in memory, because the source may be a pipe.
 const SAMPLE_BYTES: u64 = 2 << 20;
+/// Number of rows in which the person column is also examined like any other.
+const PERSON_COLUMN_ROWS: u64 = 10_000;
 /// Maximum number of omitted columns that get a warning of their own.
 const MAX_LISTED_OMISSIONS: usize = 100;
 /// Number of people whose rows are counted exactly. In a larger file, the busiest people are still found.
@@ -229,14 +231,14 @@ pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>)
     });
     let mut statistics = FileStatistics::new(headers.len(), key.transpose()?);
     for row in sample {
-        statistics.add(&row);
+        statistics.add(|at| row.get(at));
     }
     while file.reader.bytes_read < max_bytes
         && let Some(row) = file.next_row()?
     {
-        let fields: Vec<_> = (0..headers.len()).map_while(|at| row.text(at)).collect();
-        statistics.add(&fields);
+        statistics.add(|at| row.text(at));
     }
+    statistics.rows_by_person.flush();
     let this_year = TimeZone::UTC.to_datetime(Timestamp::now()).year().into();
     let number_form = statistics.number_form(file.reader.separator);
     let columns = headers.into_iter().zip(names).zip(is_named).zip(&statistics.columns);
@@ -372,15 +374,19 @@ impl FileStatistics {
             .then_some(usual)
     }
 
-    fn add(&mut self, row: &[impl AsRef<str>]) {
+    /// Adds the row that has these fields.
+    fn add<T: AsRef<str>>(&mut self, field: impl Fn(usize) -> Option<T>) {
         self.rows += 1;
         let key = self.key.as_mut();
-        let person = key.and_then(|(at, key)| key.add(row.get(*at)?.as_ref()));
+        let person = key.and_then(|(at, key)| key.add(field(*at)?.as_ref()));
         if let Some(person) = person {
             self.rows_by_person.add(person);
         }
-        for (column, field) in self.columns.iter_mut().zip(row) {
-            column.add(field.as_ref(), person);
+        // The person column gets no description, so its first values say enough about it.
+        let skipped = self.key.as_ref().map(|(at, _)| *at).filter(|_| self.rows > PERSON_COLUMN_ROWS);
+        for (at, column) in self.columns.iter_mut().enumerate().filter(|(at, _)| Some(*at) != skipped) {
+            let Some(text) = field(at) else { break };
+            column.add(text.as_ref(), person);
         }
     }
 }
@@ -394,7 +400,7 @@ fn find_person(
 ) -> PersonProposal {
     let mut statistics = FileStatistics::new(names.len(), None);
     for row in sample {
-        statistics.add(row);
+        statistics.add(|at| row.get(at));
     }
     let columns = names.iter().zip(is_named).zip(&statistics.columns).enumerate();
     let columns = columns

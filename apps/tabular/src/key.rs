@@ -5,19 +5,21 @@ mod hash;
 mod notes;
 mod phone;
 mod reader;
+mod shape;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::notes::KeyNote;
 pub(crate) use self::{
     census::KeyCensus,
     hash::{is_hex_hash, read_hash},
     phone::PhoneShape,
     reader::is_total,
     reader::{Identifier, KeyReader, apply_gmail_rule, is_email, is_placeholder},
+    shape::{ShapeCensus, without_prefix},
 };
+pub use self::{notes::KeyNote, shape::KeyShape};
 use crate::Omitted;
 
 /// The type of value that identifies a person.

@@ -56,7 +56,7 @@ mod widening;
 mod wording;
 
 pub use assumption::Assumption;
-pub use conversion::{convert, convert_again, convert_leaving_out};
+pub use conversion::{convert, convert_leaving_out};
 pub use description::{
     Column, DEFAULT_ROW_LIMIT, InvalidTable, MAX_DECIMALS, MAX_ROW_LIMIT, Person, Rows, Table, decimal_scale,
     find_other_choice, is_name, parse_choices,
@@ -68,7 +68,7 @@ pub use file::{
 };
 pub use formats::{DateForm, NumberForm};
 pub use guess::{Guess, InferredColumn, KeyHints, guess, guess_with_hints};
-pub use key::{ContractKey, JoinKey, KeyNote, LetterCase, Matching, PersonKind, Removal};
+pub use key::{ContractKey, JoinKey, KeyNote, KeyShape, LetterCase, Matching, PersonKind, Removal};
 pub use misfits::{Misfit, Misfits};
 pub use mixed_columns::{ColumnSurvey, MixedColumn};
 pub use naming::name_for_file;

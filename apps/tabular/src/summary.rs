@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::{Assumption, TableWarning, typed::Question, wording::pluralise};
+use crate::{Assumption, KeyShape, TableWarning, typed::Question, wording::pluralise};
 
 /// The import report for one file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,8 +31,8 @@ pub struct ConversionSummary {
     pub questions: Vec<Question>,
     /// The name of the description's encoding, if any rows were read in it and it is not UTF-8.
     pub(crate) encoding: Option<&'static str>,
-    /// The CRC-32 of the output.
-    pub(crate) checksum: u32,
+    /// The shape of the IDs of people, as clean rooms compare them.
+    pub(crate) shape: Option<KeyShape>,
 }
 
 /// What happened to the values of one column in the written rows.

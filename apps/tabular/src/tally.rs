@@ -9,6 +9,9 @@ use itertools::Itertools as _;
 /// ignored at each end of a range.
 pub const MIN_PEOPLE: usize = 20;
 
+/// Number of rows that are looked up together. The processor then waits for memory once instead of for each row.
+pub(crate) const BATCH_ROWS: usize = 4096;
+
 /// A hash of a person's ID, normalised in the same way as when clean rooms compare IDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct PersonHash(u64);
@@ -66,14 +69,30 @@ pub(crate) struct RowCounts {
     rows: HashMap<PersonHash, u32, RandomState>,
     capacity: usize,
     is_exact: bool,
+    /// The rows that [`Self::flush`] has yet to count.
+    pending: Vec<PersonHash>,
 }
 
 impl RowCounts {
     pub(crate) fn new(capacity: usize) -> Self {
-        Self { rows: HashMap::default(), capacity, is_exact: true }
+        Self { rows: HashMap::default(), capacity, is_exact: true, pending: Vec::new() }
     }
 
     pub(crate) fn add(&mut self, person: PersonHash) {
+        self.pending.push(person);
+        if self.pending.len() == BATCH_ROWS {
+            self.flush();
+        }
+    }
+
+    /// Counts the rows that have been added. Call it before reading any count.
+    pub(crate) fn flush(&mut self) {
+        while let Some(person) = self.pending.pop() {
+            self.count(person);
+        }
+    }
+
+    fn count(&mut self, person: PersonHash) {
         if self.rows.len() < self.capacity || self.rows.contains_key(&person) {
             let rows = self.rows.entry(person).or_default();
             *rows = rows.saturating_add(1);
@@ -120,6 +139,7 @@ mod tests {
             }
             assert!(counts.rows.len() <= 100);
         }
+        counts.flush();
         assert_eq!((counts.people_above(400), counts.people_above(500)), (1, 0));
         assert!(!counts.is_exact());
     }

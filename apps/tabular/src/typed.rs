@@ -23,6 +23,7 @@ mod described;
 mod error;
 mod exclusions;
 mod input;
+mod known_shapes;
 #[cfg(feature = "formats")]
 mod output;
 mod passes;
@@ -50,6 +51,7 @@ pub use self::{
     error::{ImportError, Question, QuestionKind},
     exclusions::Exclusions,
     input::{Input, is_table},
+    known_shapes::KnownShapes,
     passes::inspect,
     plan::{Part, Plan},
     report::{ColumnReport, Normalisation, NormalisationKind, Report},
@@ -75,6 +77,8 @@ pub struct Options {
     pub described: Option<Vec<String>>,
     /// The schema of the previous import, which a refresh keeps.
     pub agreed: Option<Schema>,
+    /// The shapes that the contract already has for each column, by its lower-case name.
+    pub shapes: BTreeMap<String, KnownShapes>,
     /// Whether a refresh can empty the table.
     pub allows_empty: bool,
     /// Whether the file is an author's sample, whose doubtful values are kept with a note instead of a question.

@@ -8,9 +8,11 @@ mod exact;
 mod numbers;
 mod times;
 
+use std::borrow::Cow;
+
 use crate::NumberForm;
 pub(crate) use clock::{Clock, ClockCensus};
-pub(crate) use dates::WrittenDay;
+pub(crate) use dates::{WrittenDay, two_digits, write_date};
 pub(crate) use exact::ExactNumber;
 pub use numbers::FixedPoint;
 pub(crate) use numbers::{WrittenNumber, is_digits, without_exponent};
@@ -117,7 +119,8 @@ pub(crate) fn is_missing(text: &str) -> bool {
 /// Returns whether text is a common word for a missing value, in any letter case, or MySQL's date for one.
 pub(crate) fn is_missing_word(text: &str) -> bool {
     let mut words = MISSING_WORDS.iter().chain(&["NaT", "<NA>"]);
-    (may_be_missing_word(text) && words.any(|word| word.eq_ignore_ascii_case(text))) || text.starts_with("0000-00-00")
+    (may_be_missing_word(text) && words.any(|word| word.eq_ignore_ascii_case(text)))
+        || text.as_bytes().first_chunk() == Some(b"0000-00-00")
 }
 
 /// Returns whether text consists of visible ASCII characters. The test has no branches, and is therefore fast.
@@ -125,8 +128,14 @@ pub(crate) fn is_graphic(text: &str) -> bool {
     text.bytes().fold(true, |all, byte| all & byte.is_ascii_graphic())
 }
 
+/// Like [`str::to_lowercase`], but does not copy ASCII text that has no capital letter.
+pub(crate) fn lower_case(text: &str) -> Cow<'_, str> {
+    let is_lower_case = text.bytes().fold(true, |all, byte| all & byte.is_ascii() & !byte.is_ascii_uppercase());
+    if is_lower_case { text.into() } else { text.to_lowercase().into() }
+}
+
 /// Rules out most values quickly.
-fn may_be_missing_word(text: &str) -> bool {
+pub(crate) fn may_be_missing_word(text: &str) -> bool {
     text.len() <= 4 && matches!(text.as_bytes(), [b'n' | b'N' | b'\\' | b'#' | b'<', ..])
 }
 

@@ -83,25 +83,6 @@ pub enum TableWarning {
          from different sources may have been combined."
     )]
     MixedDateOrder { column: String },
-    /// Converting a column's times to its time zone changes the day of most values.
-    #[display(
-        "Column {column:?}: most values fall on a different day in the column's time zone than the file shows. To \
-         keep the days as written, set the time zone (\"timeZone\") to the zone in which the data was recorded."
-    )]
-    DaysMoved { column: String },
-    /// A column's times appear to be midnight in a time zone where the next day has begun.
-    #[display(
-        "Column {column:?}: nearly all values have the same time of day, so they may be dates at midnight in another \
-         time zone, and would then count on the day before. If so, set the column's time zone (\"timeZone\") to that \
-         zone, such as Europe/Berlin."
-    )]
-    MidnightElsewhere { column: String },
-    /// A column's numbers have different currency symbols.
-    #[display(
-        "Column {column:?}: the values have different currency symbols, but are not converted. Export all amounts in \
-         the same currency."
-    )]
-    MixedCurrencies { column: String },
     /// This many distinct values are not listed as choices, although at least [`MIN_PEOPLE`] people share each of them.
     #[display(
         "Column {column:?}: {values} shared by at least {MIN_PEOPLE} people. If a category is new or was renamed, add \

@@ -14,6 +14,7 @@ pub mod import;
 pub mod input_version;
 pub mod key_file;
 pub mod key_services;
+pub mod key_shapes;
 mod original;
 mod owner;
 pub mod owner_store;

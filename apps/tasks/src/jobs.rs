@@ -6,6 +6,7 @@
 //! 3. Each owner of an input signs the digest that it was shown, with [`JobVersion::vote`].
 //! 4. [`JobVersion::run`] starts a [`Run`], whose output the owners review.
 
+mod binding;
 mod carry_over;
 mod catalogue;
 pub mod check;
@@ -54,7 +55,7 @@ pub use facts::{Fact, FactKind, changed_facts, format_label, list_members, name_
 pub use inbox::describe_runs;
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use obstacle::{RunConditions, RunObstacle};
-pub use outdated::{AffectedJob, JobEffect, NextGrant, affected_by, visible_grants};
+pub use outdated::{AffectedJob, JobEffect, NextColumns, NextGrant, affected_by, visible_grants};
 pub use private_outputs::{PrivateOutputOption, unresolved_private_outputs};
 pub use project::FileSelection;
 pub use proposal::{InputColumns, JobOptions, NewJob, PreparedJob, ProposedJob};

@@ -247,7 +247,7 @@ async fn receive(
 
 async fn resumed_jobs(visit: &PageContext, file: &PendingUpload, current: &CurrentData) -> Result<Vec<AffectedJob>> {
     let content = Content::Raw(source(file)?);
-    let affected = current.affected_jobs(&content, visit.service()).await;
+    let affected = current.affected_jobs(&content, visit.service(), &visit.site.notices.reporter()).await;
     let affected = affected.map_err(failed)?;
     Ok(affected.into_iter().filter(AffectedJob::is_resumed).collect())
 }

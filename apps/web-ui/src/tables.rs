@@ -1,6 +1,7 @@
 //! Pages for a contract's data tables, which clean rooms answer questions about: a summary of the owners' table
 //! descriptions, and a page for each table.
 
+pub(crate) mod answers;
 mod carry_over;
 mod consent;
 mod delivery;

@@ -82,9 +82,6 @@ pub(crate) struct PendingUploads {
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Cache key for the import report from a dry-run conversion of an upload: the table description's file schema and its
-/// row limit, which together determine the report.
-type DryRunKey = (String, u32);
 /// The inferred structure of a file, and the key of the contract's first table that it follows.
 type InferredStructure = (Arc<Guess>, Option<ContractKey>);
 
@@ -115,8 +112,8 @@ pub(crate) struct PendingUpload {
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
-    /// The import report from the last dry-run conversion.
-    pub(crate) report: Mutex<Option<(DryRunKey, ConversionSummary)>>,
+    /// The import report from the last dry-run conversion, after its description without the table's name.
+    pub(crate) report: Mutex<Option<(tabular::Table, ConversionSummary)>>,
     used: Mutex<Instant>,
 }
 

@@ -48,20 +48,25 @@ pub struct DataLabel {
     pub contract: Option<String>,
     /// The extension of the unencrypted file, if `name` does not end with it.
     pub extension: Option<String>,
+    /// For a table whose description was still unsigned, the digest by which queries pin that description.
+    pub awaits: Option<String>,
 }
 
 impl DataLabel {
     /// Creates a label from a file name and a version number.
     pub fn new(name: impl Into<String>, number: u64) -> Self {
-        Self { name: name.into(), number, description: None, contract: None, extension: None }
+        Self { name: name.into(), number, description: None, contract: None, extension: None, awaits: None }
     }
 
     /// Serialises the label for storage in an encrypted file.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut label = Map::from_iter([("name".into(), json!(self.name)), ("number".into(), json!(self.number))]);
-        for (member, text) in
-            [("description", &self.description), ("contract", &self.contract), ("extension", &self.extension)]
-        {
+        for (member, text) in [
+            ("description", &self.description),
+            ("contract", &self.contract),
+            ("extension", &self.extension),
+            ("awaits", &self.awaits),
+        ] {
             label.extend(text.as_ref().map(|text| (member.to_owned(), json!(text))));
         }
         Value::Object(label).to_string().into_bytes()
@@ -76,6 +81,7 @@ impl DataLabel {
             description: string_field(&value, "description"),
             contract: string_field(&value, "contract"),
             extension: string_field(&value, "extension"),
+            awaits: string_field(&value, "awaits"),
         })
     }
 

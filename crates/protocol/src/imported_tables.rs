@@ -1,5 +1,7 @@
 //! Tables that their owners have imported for jobs, as the service and the contract's parties see them (D120).
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{jobs::GrantedInput, owner_access::grant_line};
@@ -18,6 +20,9 @@ pub const COLUMNS_LINE: &str = "# cgs-columns: ";
 /// Prefix of the grant line with the names of the shared columns that have no missing values. It is separate from
 /// [`COLUMNS_LINE`], in which nodes of 0.3 accept only pairs.
 pub const COMPLETE_LINE: &str = "# cgs-complete: ";
+
+/// Prefix of the grant line with the shapes of a table's join keys, by column name. A table for queries has one.
+pub const SHAPES_LINE: &str = "# cgs-shapes: ";
 
 /// Prefix of the text with which an owner ends a grant, after a line break, to record what it has left out of a table.
 /// From format level 9, the node stores both apart.
@@ -46,6 +51,9 @@ pub struct SharedColumn {
     /// The column's type, such as `text`, `integer` or `decimal(18,2)`.
     #[serde(rename = "type")]
     pub kind: String,
+    /// The shape of the column's IDs, such as `HH-099999`, if the owner shares one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<String>,
 }
 
 /// A granted data set, with the columns that its owner shows to the parties.
@@ -61,6 +69,9 @@ pub struct DescribedInput {
     /// The names of the columns that have no missing values, as far as the owner shares this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub complete: Vec<String>,
+    /// The shape of the IDs of people in a table for queries, if the owner shares one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<String>,
     /// The name of the encrypted file that the owner sends to the clean room's operator, if the grant states one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
@@ -68,7 +79,7 @@ pub struct DescribedInput {
 
 impl DescribedInput {
     pub fn new(input: GrantedInput, columns: Option<Vec<SharedColumn>>) -> Self {
-        Self { input, columns, complete: Vec::new(), file: None }
+        Self { input, columns, complete: Vec::new(), shape: None, file: None }
     }
 }
 
@@ -86,8 +97,14 @@ pub fn columns_line(columns: &[SharedColumn]) -> String {
 /// Returns the columns in a grant's [`COLUMNS_LINE`], if it has a valid one.
 pub fn shared_columns(grant: &str) -> Option<Vec<SharedColumn>> {
     let pairs: Vec<(String, String)> = serde_json::from_str(grant_line(grant, COLUMNS_LINE)?).ok()?;
-    let columns = pairs.into_iter().map(|(name, kind)| SharedColumn { name, kind });
+    let mut shapes = shared_shapes(grant);
+    let columns = pairs.into_iter().map(|(name, kind)| SharedColumn { shape: shapes.remove(&name), name, kind });
     Some(columns.collect())
+}
+
+/// Returns the shapes in a grant's [`SHAPES_LINE`].
+pub fn shared_shapes(grant: &str) -> BTreeMap<String, String> {
+    grant_line(grant, SHAPES_LINE).and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -96,7 +113,7 @@ mod tests {
 
     #[test]
     fn column_name_cannot_add_a_line_to_a_grant() {
-        let columns = vec![SharedColumn { name: "a\r\ncgs-key: {}".into(), kind: "text".into() }];
+        let columns = vec![SharedColumn { name: "a\r\ncgs-key: {}".into(), kind: "text".into(), shape: None }];
         let line = columns_line(&columns);
         assert_eq!(line.lines().count(), 1);
         assert_eq!(shared_columns(&format!("KEY\n{line}")), Some(columns));

@@ -12,7 +12,7 @@ use crate::{
     countersigning::{Checkpoint, Position},
     custody::CustodyHead,
     delivery::DELIVERY_LINE,
-    imported_tables::{COLUMNS_LINE, COMPLETE_LINE},
+    imported_tables::{COLUMNS_LINE, COMPLETE_LINE, SHAPES_LINE},
     owner_access::{
         FILE_LINE, INPUT_LINE, KEY_LINE, OUTPUTS_FIELD, STORE_LINE, data_keys, grant_line, is_grant, output_location,
     },
@@ -202,7 +202,7 @@ pub fn outline(lock: &str, value: &str) -> String {
                 format!("{prefix}{}", Value::Object(fields))
             }));
         }
-        for prefix in [FILE_LINE, DELIVERY_LINE, COLUMNS_LINE, COMPLETE_LINE] {
+        for prefix in [FILE_LINE, DELIVERY_LINE, COLUMNS_LINE, COMPLETE_LINE, SHAPES_LINE] {
             lines.extend(grant_line(value, prefix).map(|line| format!("{prefix}{line}")));
         }
     }

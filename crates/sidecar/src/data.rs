@@ -151,8 +151,7 @@ pub struct OpenData {
     length: Option<u64>,
     /// The version against which every chunk is verified, if any.
     version: Option<Arc<DataVersion>>,
-    /// When the owner encrypted the file.
-    pub(crate) date: Option<protocol::terms::Moment>,
+    pub(crate) label: Option<Arc<crypto::dataset::DataLabel>>,
     opened: Option<OpenedFile>,
 }
 
@@ -217,9 +216,9 @@ impl OpenData {
             opened.read_from(opened.length(), None)?;
         }
         let length = length.and_then(|length| content.content_length(length));
-        let date = checked_file::date_of(&content);
+        let label = checked_file::label_of(&content);
         let content = content.expecting_length(length).map_err(|why| fault(why.into()))?;
-        Ok(Self { length, name: name.clone(), content: Box::new(content), version: version.cloned(), date, opened })
+        Ok(Self { length, name: name.clone(), content: Box::new(content), version: version.cloned(), label, opened })
     }
 
     /// Returns the length of the decrypted data in bytes, if the length of the encrypted file is known.
@@ -311,7 +310,7 @@ impl OpenedFile {
             content,
             length: Some(self.length()),
             version: version.clone(),
-            date: self.granted().date,
+            label: self.granted().label.clone(),
             opened: Some(self.clone()),
         })
     }

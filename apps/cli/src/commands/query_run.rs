@@ -19,7 +19,7 @@ use tasks::{
     parameters::split_assignment,
     queries::{
         run::{BudgetCharge, RunPlan, budget_charges, values_from_text, withdrawn_tables},
-        versions::newest_later,
+        versions::{ambiguous_name, is_approved, newest_later},
     },
     results::ResultVerdict,
 };
@@ -198,22 +198,28 @@ async fn contract_of_last_run(args: &AskArgs, session: &Session, context: &Conte
 /// exactly that document.
 pub(crate) async fn fetch_query(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
     let is_unknown = |why: &ClientError| matches!(why, ClientError::Refused { status: 404, .. });
-    let (exact, later) = tokio::join!(session.user_document(named), Box::pin(newest_later(session, contract, named)));
+    let full = format!("{contract}.{named}");
+    let (exact, prefixed, later) = tokio::join!(
+        session.user_document(named),
+        session.user_document(&full),
+        Box::pin(newest_later(session, contract, named))
+    );
+    let is_query =
+        |found: &client::Result<UserDocument>| found.as_ref().is_ok_and(|found| is_approved(found, contract));
+    let is_whole_id = exact.is_ok() && named.starts_with(&format!("{contract}."));
+    // Any party can store a document under either ID.
+    if is_query(&exact) && (is_query(&prefixed) || matches!(later, Ok(Some(_)))) && !is_whole_id {
+        return Err(ambiguous_name(contract, named));
+    }
     if let Some(later) = later? {
         return Ok(later);
     }
-    let found = match exact {
-        Err(why) if is_unknown(&why) => {
-            let found = session.user_document(&format!("{contract}.{named}")).await;
-            // If the ID exists neither with nor without the contract prefix, report the error for the ID that the user
-            // typed.
-            found.map_err(|other| if is_unknown(&other) { why } else { other })
-        }
-        // An analysis that was carried over from a previous version of the contract has this contract's prefix.
-        Ok(other) if other.contract_id != contract => {
-            Ok(session.user_document(&format!("{contract}.{named}")).await.unwrap_or(other))
-        }
-        found => found,
+    let found = match (exact, prefixed) {
+        (exact, _) if is_whole_id => exact,
+        // Without both responses, the name could be ambiguous.
+        (Err(why), _) | (_, Err(why)) if !is_unknown(&why) && !matches!(why, ClientError::Id { .. }) => Err(why),
+        (exact, Ok(prefixed)) if !is_query(&exact) => Ok(prefixed),
+        (exact, _) => exact,
     };
     let found = match found {
         Err(ClientError::Id { .. }) => {

@@ -1,6 +1,6 @@
 //! Converts the values of date, number and text columns, and records what it changed or assumed.
 
-use std::{collections::HashMap, io::Write as _};
+use std::collections::HashMap;
 
 use indexmap::IndexSet;
 use jiff::tz::TimeZone;
@@ -10,7 +10,10 @@ use super::adjustments::Adjustment;
 use crate::{
     Assumption, Column, DateForm, FixedPoint, InvalidTable, NumberForm, Reason, decimal_scale,
     description::{parse_date_bound, parse_time_zone},
-    values::{Clock, ExactNumber, MISSING_WORDS, TimeOfDay, WrittenDay, WrittenNumber, is_missing, is_missing_word},
+    values::{
+        Clock, ExactNumber, MISSING_WORDS, TimeOfDay, WrittenDay, WrittenNumber, is_missing, is_missing_word,
+        write_date,
+    },
 };
 
 /// What an open-ended column contains instead of a date after its range, and instead of any other dropped value. The
@@ -200,14 +203,6 @@ impl DateConverter {
     }
 }
 
-/// Appends a date within a description's range, whose year has four digits.
-fn write_date(date: Date, line: &mut Vec<u8>) {
-    let (year, month, day) = date.to_calendar_date();
-    let pair = |number: u8| [b'0' + number / 10, b'0' + number % 10];
-    let [century, year, month, day] = [(year / 100) as u8, (year % 100) as u8, month.into(), day].map(pair);
-    line.extend(century.into_iter().chain(year).chain([b'-']).chain(month).chain([b'-']).chain(day));
-}
-
 impl NumberConverter {
     fn write(&self, text: &str, line: &mut Vec<u8>) -> Result<ConvertedValue, Reason> {
         let notation = ExactNumber::read(text, self.written).map_err(|why| {
@@ -219,17 +214,18 @@ impl NumberConverter {
         if let Some(index) = self.missing_numbers.iter().position(is_code) {
             return Ok(ConvertedValue::missing(Some(Assumption::MissingCode { index })));
         }
-        let is_rounded = !number.is_exact_with(self.decimals);
+        let exact = notation.scaled(self.decimals);
+        let is_rounded = exact.is_none();
         if is_rounded && self.written.is_none() && self.decimals == 0 {
             return Err(Reason::Decimals(notation.form.unwrap_or(NumberForm::DecimalPoint)));
         }
-        let scaled = number.rounded_to(self.decimals);
+        let scaled = exact.unwrap_or_else(|| number.rounded_to(self.decimals));
         let is_outside = !(self.least..=self.most).contains(&scaled);
         if is_outside && !self.clamp {
             return Err(Reason::NumberOutside);
         }
         let clamped = FixedPoint { scaled: scaled.clamp(self.least, self.most), decimals: self.decimals };
-        write!(line, "{clamped}").map_err(|_| Reason::NoNumber)?;
+        clamped.write(line);
         let form = self.written.filter(|_| notation.is_ambiguous);
         Ok(ConvertedValue {
             adjustment: is_outside.then(|| Adjustment::out_of_range(scaled < self.least)),

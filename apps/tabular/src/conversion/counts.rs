@@ -134,15 +134,12 @@ impl<'a> ColumnCounts<'a> {
         let mixed_order = [DateForm::DayFirst, DateForm::MonthFirst]
             .iter()
             .all(|&written| self.count_assumptions(|known| known == Assumption::DateFormat { written }) > 0);
-        let currencies = self.count_assumptions(|known| matches!(known, Assumption::Currency { .. }));
         let warnings = [
             invalid,
             self.adjustment_warning(),
             new_values,
             rounded,
             mixed_order.then(|| TableWarning::MixedDateOrder { column: column() }),
-            (currencies > 1).then(|| TableWarning::MixedCurrencies { column: column() }),
-            self.time_zone_warning(),
             self.rare_choices(),
         ];
         warnings.into_iter().flatten()
@@ -155,7 +152,7 @@ impl<'a> ColumnCounts<'a> {
             .assumptions
             .iter()
             .any(|(known, count)| *known == Assumption::Percentage && *count < self.doubts.nonzero);
-        self.doubts.question(table, self.name, units > 1 || has_plain_shares, self.time_zone_warning().is_some())
+        self.doubts.question(table, self.name, units > 1 || has_plain_shares, self.seems_shifted())
     }
 
     fn header(&self) -> &str {
@@ -183,19 +180,12 @@ impl<'a> ColumnCounts<'a> {
         }
     }
 
-    /// Returns a warning if the column's time zone probably puts its dates on the wrong day.
-    fn time_zone_warning(&self) -> Option<TableWarning> {
-        let column = self.header().to_owned();
+    /// Returns whether the column's time zone probably puts its dates on the wrong day.
+    fn seems_shifted(&self) -> bool {
+        let is_midnight_elsewhere = self.instants.values() >= MIN_VALUES_IN_PATTERN
+            && self.instants.fixed_in_some_zone().is_some_and(Clock::is_midnight_further_east);
         // Midnights show that the time zone is right, even if the file has them in UTC on the day before.
-        if self.instants.fixed() == Some(Clock::MIDNIGHT) {
-            return None;
-        }
-        if self.moved_days * 2 > self.filled {
-            return Some(TableWarning::DaysMoved { column });
-        }
-        let fixed = self.instants.fixed_in_some_zone()?;
-        let is_pattern = self.instants.values() >= MIN_VALUES_IN_PATTERN;
-        (is_pattern && fixed.is_midnight_further_east()).then_some(TableWarning::MidnightElsewhere { column })
+        self.instants.fixed() != Some(Clock::MIDNIGHT) && (self.moved_days * 2 > self.filled || is_midnight_elsewhere)
     }
 
     fn rare_choices(&self) -> Option<TableWarning> {

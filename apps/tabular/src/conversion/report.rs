@@ -81,7 +81,8 @@ impl<'a> ConversionReport<'a> {
     }
 
     /// Adds the people, the columns and the warnings to a summary that contains the row counts.
-    pub(super) fn complete(&self, summary: &mut ConversionSummary) {
+    pub(super) fn complete(&mut self, summary: &mut ConversionSummary) {
+        self.rows.flush();
         let is_exact = self.rows.is_exact();
         summary.is_people_estimated = !is_exact;
         summary.people = match self.table.rows {

@@ -251,7 +251,8 @@ impl<'a> Records<'a> {
         let next_line = self.next_line();
         let line_breaks = memchr::memchr_iter(b'\n', record.fields.as_slice()).count();
         record.line = next_line.saturating_sub(1 + line_breaks as u64);
-        if !record.fields.as_slice().is_ascii() {
+        let is_valid = |field: &[u8]| field.is_ascii() || (!self.1.is_chosen && std::str::from_utf8(field).is_ok());
+        if !record.fields.as_slice().is_ascii() && !record.fields.iter().all(is_valid) {
             record.fields.iter().try_fold(record.line, |line, field| self.1.check(field, line))?;
         }
         let quoted = &mut self.0.get_mut().quoted_fields;

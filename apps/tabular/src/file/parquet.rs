@@ -69,7 +69,6 @@ pub(super) fn read(
     }
     rows.add(header)?;
     let mut line = 0;
-    let mut capacity = 0;
     for group in metadata.row_groups().iter().filter(|group| group.num_rows() != 0) {
         let mut remaining = usize::try_from(group.num_rows()).map_err(|_| damaged())?;
         let mut readers = Vec::new();
@@ -91,7 +90,7 @@ pub(super) fn read(
             rows.bytes_read += budget.take_bytes_read();
             for _ in 0..batch {
                 line += 1;
-                let mut record = Record::with_capacity(line, capacity, columns.len());
+                let mut record = rows.new_record(line);
                 for reader in &mut readers {
                     match reader {
                         Some((reader, format)) => reader.push_next(format, &mut record).ok_or_else(damaged)?,
@@ -99,7 +98,6 @@ pub(super) fn read(
                     }
                     check_size(&record)?;
                 }
-                capacity = record.fields.as_slice().len().next_power_of_two();
                 rows.add(record)?;
             }
         }
@@ -198,6 +196,9 @@ trait Column {
     fn nulls(&self) -> usize;
     /// Appends the next decoded cell to `record`.
     fn push_next(&mut self, format: &CellFormat, record: &mut Record) -> Option<()>;
+    /// Returns the next decoded cell as a number, or as days since 1970, unless it is neither.
+    fn peek(&self, format: &CellFormat) -> Option<f64>;
+    fn skip(&mut self);
 }
 
 struct TypedColumn<T: DataType> {
@@ -236,5 +237,21 @@ impl<T: DataType<T: Cell>> Column for TypedColumn<T> {
             return Some(());
         }
         self.values.pop()?.push_to(record, format)
+    }
+
+    fn peek(&self, format: &CellFormat) -> Option<f64> {
+        let stored = self.values.last().filter(|_| self.levels.last() != Some(&0))?.approximate(format)?;
+        Some(match format {
+            CellFormat::Plain | CellFormat::Date => stored,
+            CellFormat::Decimal { scale } => stored / 10_f64.powi((*scale).try_into().ok()?),
+            CellFormat::Timestamp { unit, .. } => stored / 10_f64.powi(*unit as i32) / 86_400.0,
+            _ => return None,
+        })
+    }
+
+    fn skip(&mut self) {
+        if self.levels.pop() != Some(0) {
+            self.values.pop();
+        }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     hidden::{HiddenCells, HiddenChoice},
     layout::{Layout, MAX_HEADER_ROWS, Reading, header_candidate},
     notes::{CellChange, FileNote},
-    record::{CellKind, Record, decode},
+    record::{CellKind, Record, decode, is_composed},
     schema::{ColumnType, DescribedColumns},
     source::{Content, Source},
     worker::{Preamble, Worker},
@@ -307,7 +307,7 @@ impl<'a> FileReader<'a> {
                 let omitted = omitted_cells(&self.notes).map(|cells| cells.rows.range(self.record.line as u32..));
                 let omitted = omitted.into_iter().flatten().take_while(|row| u64::from(**row) < record.line).count();
                 self.empty_rows += record.line.saturating_sub(self.record.line + 1 + omitted as u64);
-                self.record = record;
+                worker.recycle(mem::replace(&mut self.record, record));
             }
         }
         self.record.line += self.line_offset;
@@ -337,7 +337,7 @@ impl<'a> FileReader<'a> {
         } else if !record.has_extra_fields(columns) {
             self.padded_rows.get_or_insert((0, record.line)).0 += 1;
         }
-        if columns < 2 || !record.fields.as_slice().contains(&b'\n') {
+        if columns < 2 || !has_line_break(&record.fields) {
             return;
         }
         for (at, field) in record.fields.iter().enumerate().filter(|(_, field)| field.contains(&b'\n')) {
@@ -353,7 +353,9 @@ impl<'a> FileReader<'a> {
     }
 
     fn count_encoding_problems(&mut self) {
-        if self.record.fields.as_slice().is_ascii() {
+        let bytes = self.record.fields.as_slice();
+        // Delimited text has been checked to be UTF-8.
+        if bytes.is_ascii() || (self.format.is_none() && is_composed(bytes)) {
             return;
         }
         for (at, field) in self.record.fields.iter().enumerate().take(self.headers.len()) {
@@ -371,7 +373,7 @@ impl<'a> FileReader<'a> {
             CellKind::Number => self.comma_columns.is_empty(),
             CellKind::Unusable(_) => false,
         };
-        if kinds.iter().all(is_kept) && !fields.as_slice().contains(&b'\n') {
+        if kinds.iter().all(is_kept) && !has_line_break(fields) {
             return;
         }
         let mut rewritten = ByteRecord::with_capacity(fields.as_slice().len(), fields.len());
@@ -402,6 +404,10 @@ impl<'a> FileReader<'a> {
         }
         *fields = rewritten;
     }
+}
+
+fn has_line_break(fields: &ByteRecord) -> bool {
+    memchr::memchr(b'\n', fields.as_slice()).is_some()
 }
 
 fn omitted_cells(notes: &[FileNote]) -> Option<&HiddenCells> {

@@ -1,11 +1,12 @@
 //! A row of a file as text, and the text form of typed cells.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, mem};
 
 use csv::ByteRecord;
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
 use super::notes::CellChange;
+use crate::FixedPoint;
 
 /// Maximum size of a row, in bytes. Must match the message of `FileError::LongRow`. Clean rooms reject longer rows.
 pub(super) const MAX_ROW_BYTES: u64 = 4 << 20;
@@ -20,6 +21,8 @@ pub(crate) struct Record {
     pub(crate) line: u64,
     /// Whether typed cells are written without any rounding or tidying.
     pub(super) is_exact: bool,
+    /// Reused for the text of each typed cell.
+    pub(super) scratch: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,14 +47,9 @@ impl Record {
         Self { line, ..Self::default() }
     }
 
-    pub(super) fn with_capacity(line: u64, bytes: usize, fields: usize) -> Self {
-        Self {
-            fields: ByteRecord::with_capacity(bytes, fields),
-            kinds: Vec::with_capacity(fields),
-            quoted: Vec::new(),
-            line,
-            is_exact: false,
-        }
+    pub(super) fn clear(&mut self) {
+        self.fields.clear();
+        self.kinds.clear();
     }
 
     /// Returns whether there is a non-empty field beyond the first `columns` fields.
@@ -99,18 +97,34 @@ impl Record {
 
     /// Appends a number that is written with digits and an optional decimal point.
     pub(super) fn push_number(&mut self, text: &str) {
-        let Some((whole, fraction)) = text.split_once('.').filter(|_| !self.is_exact) else {
+        let point = text.bytes().position(|byte| byte == b'.').filter(|_| !self.is_exact);
+        let Some((whole, fraction)) = point.and_then(|point| text.split_at_checked(point)) else {
             return self.push(text.as_bytes(), CellKind::Number);
         };
-        let fraction = fraction.trim_end_matches('0');
+        let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
         let digits = whole.trim_start_matches('-');
-        let text = match fraction.len() {
-            0 => whole.to_owned(),
-            // Without a fourth decimal, the point in 1.234 could be a thousands separator.
-            3 if digits.len() <= 3 && digits != "0" => format!("{whole}.{fraction}0"),
-            _ => format!("{whole}.{fraction}"),
-        };
-        self.push(text.as_bytes(), CellKind::Number);
+        // Without a fourth decimal, the point in 1.234 could be a thousands separator.
+        if fraction.len() == 4 && digits.len() <= 3 && digits != "0" {
+            return self.push(format!("{whole}{fraction}0").as_bytes(), CellKind::Number);
+        }
+        self.push(text.as_bytes().get(..whole.len() + fraction.len()).unwrap_or_default(), CellKind::Number);
+    }
+
+    /// Appends a number that is a multiple of the last of `scale` decimal places.
+    pub(super) fn push_decimal(&mut self, unscaled: i128, scale: u8) {
+        let mut text = mem::take(&mut self.scratch);
+        text.clear();
+        FixedPoint { scaled: unscaled, decimals: scale }.write(&mut text);
+        self.push_number(std::str::from_utf8(&text).unwrap_or_default());
+        self.scratch = text;
+    }
+
+    /// Appends the date or time that `write` produces, or an unusable cell if it returns `None`.
+    pub(super) fn push_moment(&mut self, write: impl FnOnce(&mut Vec<u8>) -> Option<()>) {
+        self.scratch.clear();
+        let kind = write(&mut self.scratch).map_or(CellKind::Unusable(CellChange::InvalidDate), |()| CellKind::Text);
+        self.fields.push_field(if kind == CellKind::Text { &self.scratch } else { b"" });
+        self.kinds.push(kind);
     }
 
     /// Appends a floating-point number. From `inexact_from` upwards, the format cannot store every integer, so the
@@ -123,6 +137,12 @@ impl Record {
         } else if number.abs() >= inexact_from {
             let text = format!("{number:E}").replace('E', "E+");
             self.push(text.as_bytes(), CellKind::Number);
+        } else if let scaled = (number * 1e4 + 0.5_f64.copysign(number)) as i64
+            && number.abs() < 1e11
+            && scaled as f64 / 1e4 == number
+        {
+            // Most numbers have few decimal places, and the general conversion is slow.
+            self.push_decimal(scaled.into(), 4);
         } else if number.fract() == 0.0 {
             // Adding zero removes the sign of a negative zero.
             self.push_number(&(number + 0.0).to_string());
@@ -134,11 +154,23 @@ impl Record {
     }
 }
 
+/// Returns whether UTF-8 has no character from U+0300, where combining marks begin, so that it is certainly in NFC.
+pub(crate) fn is_composed(text: &[u8]) -> bool {
+    text.iter().fold(0, |most, byte| most.max(*byte)) < 0xcc
+}
+
+/// Like [`str::trim`], but faster for text that needs no trimming.
+#[inline]
+pub(crate) fn trim(text: &str) -> &str {
+    let is_visible = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_graphic);
+    if is_visible(text.as_bytes().first()) && is_visible(text.as_bytes().last()) { text } else { text.trim() }
+}
+
 /// Returns the text of a field, normalised to NFC, because some systems write an accented letter as two characters.
 /// Only a malformed Parquet string can be invalid here, and gets replacement characters, which the report counts.
 pub(crate) fn decode(field: &[u8]) -> Cow<'_, str> {
     let text = match std::str::from_utf8(field) {
-        Ok(text) if text.is_ascii() => return Cow::Borrowed(text),
+        Ok(text) if is_composed(field) => return Cow::Borrowed(text),
         Ok(text) => Cow::Borrowed(text),
         Err(_) => String::from_utf8_lossy(field),
     };

@@ -8,7 +8,7 @@ use std::{
     io, mem, panic,
     sync::{
         Once,
-        mpsc::{Receiver, SyncSender, sync_channel},
+        mpsc::{Receiver, Sender, SyncSender, channel, sync_channel},
     },
     thread, vec,
 };
@@ -25,6 +25,8 @@ use super::{
 const BATCH_COST: u64 = 64 << 10;
 /// Number of batches that can wait for the reader.
 const QUEUE: usize = 4;
+/// Larger records are not reused, because all of them could otherwise grow to the size of the largest.
+const MAX_RECYCLED_BYTES: u64 = 4 << 10;
 /// The cost of a cell in addition to its bytes. Empty cells take time too.
 pub(super) const CELL_COST: u64 = 4;
 
@@ -61,6 +63,9 @@ pub(super) struct Worker<'a> {
     /// `None` after the last row.
     messages: Option<Receiver<Message>>,
     batch: vec::IntoIter<Record>,
+    /// The records that have been read, which go back to the decoder so that it need not allocate any.
+    used: Vec<Record>,
+    returns: Sender<Vec<Record>>,
     progress: Option<Progress<'a>>,
     pub(super) preamble: Box<Preamble>,
 }
@@ -73,17 +78,41 @@ impl<'a> Worker<'a> {
     ) -> Result<Self, FileError> {
         silence_decoder_panics();
         let (sender, messages) = sync_channel(QUEUE);
+        let (returns, returned) = channel();
         let run = move || {
             IS_DECODER.set(true);
-            let mut rows =
-                RowSender { format, sender, batch: Vec::new(), batch_cost: 0, allowance: 0, width: 0, bytes_read: 0 };
+            let mut rows = RowSender {
+                format,
+                sender,
+                returned,
+                spare: Vec::new(),
+                batch: Vec::new(),
+                batch_cost: 0,
+                allowance: 0,
+                width: 0,
+                bytes_read: 0,
+            };
             let result = decode(&mut rows).and_then(|()| rows.flush());
             // The reader may have gone, in which case nobody needs the result.
             let _ = rows.send(Message::End(result));
         };
         let thread = thread::Builder::new().name("table decoder".into());
         thread.spawn(run).map_err(FileError::Read)?;
-        Ok(Self { format, messages: Some(messages), batch: Vec::new().into_iter(), progress, preamble: Box::default() })
+        Ok(Self {
+            format,
+            messages: Some(messages),
+            batch: Vec::new().into_iter(),
+            used: Vec::new(),
+            returns,
+            progress,
+            preamble: Box::default(),
+        })
+    }
+
+    pub(super) fn recycle(&mut self, record: Record) {
+        if self.format == FileFormat::Parquet && record.size() < MAX_RECYCLED_BYTES {
+            self.used.push(record);
+        }
     }
 
     pub(super) fn next_record(&mut self) -> Result<Option<Record>, FileError> {
@@ -99,6 +128,8 @@ impl<'a> Worker<'a> {
                 Message::Preamble(preamble) => self.preamble = preamble,
                 Message::Rows(rows, bytes_read) => {
                     self.batch = rows.into_iter();
+                    // The decoder may have finished.
+                    let _ = self.returns.send(mem::take(&mut self.used));
                     if let Some(progress) = &mut self.progress {
                         progress(bytes_read).map_err(FileError::Read)?;
                     }
@@ -139,6 +170,8 @@ fn silence_decoder_panics() {
 pub(super) struct RowSender {
     format: FileFormat,
     sender: SyncSender<Message>,
+    returned: Receiver<Vec<Record>>,
+    spare: Vec<Record>,
     batch: Vec<Record>,
     batch_cost: u64,
     /// The total cost that the remaining rows may have. The decoder derives it from the size of the file.
@@ -152,6 +185,15 @@ pub(super) struct RowSender {
 impl RowSender {
     pub(super) fn begin(&self, preamble: Preamble) -> Result<(), FileError> {
         self.send(Message::Preamble(Box::new(preamble)))
+    }
+
+    pub(super) fn new_record(&mut self, line: u64) -> Record {
+        if self.spare.is_empty() {
+            self.spare = self.returned.try_recv().unwrap_or_default();
+        }
+        let mut record = self.spare.pop().unwrap_or_default();
+        record.clear();
+        Record { line, ..record }
     }
 
     /// Passes a row to the reader, unless it is an empty row of a sheet. A Parquet row can have values in columns that

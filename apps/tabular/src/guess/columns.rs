@@ -15,7 +15,7 @@ use crate::{
     repeats::Repeats,
     tally::{PersonHash, Tally},
     typed::{Content, Numbers, Parsed, Survey, is_placeholder_word, max_odd_values},
-    values::{NULL_MARKERS, WrittenDay, is_digits, is_missing},
+    values::{NULL_MARKERS, WrittenDay, is_digits, is_missing, lower_case},
     warning::LeftOut,
 };
 
@@ -119,7 +119,7 @@ impl ColumnStatistics {
         self.shortest = self.shortest.min(text.len());
         self.shapes.add(text);
         if !self.repeats.is_found {
-            self.repeats.add(text.to_lowercase());
+            self.repeats.add(lower_case(text));
         }
         self.count(text, person);
     }

@@ -11,6 +11,7 @@ use crate::{
     key::{Identifier, KeyReader, PhoneShape, apply_gmail_rule, is_email, is_hex_hash, is_placeholder, read_hash},
     repeats::Repeats,
     tally::PersonHash,
+    values::lower_case,
 };
 
 /// The share of a column's values that must be of one kind for the column to have that kind. The other values are then
@@ -172,7 +173,7 @@ impl KeyProposal {
             Err(_) => text.into(),
         };
         let exact_hash = PersonHash::new(&self.hasher, &key);
-        let lower_case_hash = PersonHash::new(&self.hasher, &key.to_lowercase());
+        let lower_case_hash = PersonHash::new(&self.hasher, &lower_case(&key));
         if !self.exact.is_found {
             self.exact.add(exact_hash);
         }

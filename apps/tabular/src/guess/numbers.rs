@@ -12,7 +12,7 @@ use crate::{
     description::{MAX_INTEGER, fits_decimals},
     tally::{PersonHash, Tally},
     typed::{Number, Numbers, missing_code},
-    values::WrittenNumber,
+    values::{ExactNumber, WrittenNumber},
 };
 
 /// The range for calendar years. The usual range would start at 0, and give thousands of groups.
@@ -35,9 +35,20 @@ struct Reading {
     codes: BTreeMap<i32, Tally>,
     /// The people who have a value that is not one of the [`YEARS`].
     outside_years: Tally,
+    /// The least and the greatest value in a bucket with enough people. No value between them can change the range.
+    common: Option<(f64, f64)>,
 }
 
 impl Reading {
+    /// Returns whether one more such number changes nothing, which is true for nearly all numbers of a large file.
+    fn is_settled_for(&self, number: &ExactNumber) -> bool {
+        self.common.is_some_and(|(least, most)| (least..=most).contains(&number.approximate()))
+            && self.outside_years.people() > MIN_PEOPLE
+            && number.places <= self.places.into()
+            && !number.is_shortened
+            && missing_code(number).is_none()
+    }
+
     fn range(&self, missing: &[String]) -> Option<(i64, i64)> {
         let mut histogram = self.histogram.clone();
         for (code, tally) in self.codes.iter().filter(|(code, _)| !missing.contains(&code.to_string())) {
@@ -51,6 +62,9 @@ impl NumberStatistics {
     pub(super) fn add(&mut self, numbers: &[Option<Number>; 2], person: Option<PersonHash>) {
         for (reading, number) in self.readings.iter_mut().zip(numbers) {
             let Some(Number::Finite(exact)) = number else { continue };
+            if reading.is_settled_for(exact) {
+                continue;
+            }
             let number = WrittenNumber::new(exact).map(|number| (number, number.outer_whole()));
             let Some((number, whole)) = number.ok().filter(|(_, whole)| whole.abs() <= MAX_INTEGER) else {
                 self.unfit += 1;
@@ -67,7 +81,11 @@ impl NumberStatistics {
             }
             match missing_code(exact) {
                 Some(code) => reading.codes.entry(code).or_default().add(person),
-                None => reading.histogram.add(step(whole), person),
+                None if reading.histogram.add(step(whole), person) => {
+                    let (least, most) = reading.common.unwrap_or((whole as f64, whole as f64));
+                    reading.common = Some((least.min(whole as f64), most.max(whole as f64)));
+                }
+                None => {}
             }
         }
     }

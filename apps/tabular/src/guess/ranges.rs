@@ -20,8 +20,11 @@ const MAX_YEAR: i64 = 9999;
 pub(super) struct Histogram(BTreeMap<i64, Tally>);
 
 impl Histogram {
-    pub(super) fn add(&mut self, step: i64, person: PersonHash) {
-        self.0.entry(step).or_default().add(person);
+    /// Returns whether the bucket has enough people to be within the range.
+    pub(super) fn add(&mut self, step: i64, person: PersonHash) -> bool {
+        let tally = self.0.entry(step).or_default();
+        tally.add(person);
+        tally.people() > MIN_PEOPLE
     }
 
     pub(super) fn merge(&mut self, step: i64, tally: &Tally) {

@@ -78,6 +78,11 @@ pub(crate) fn suggests_numeric_ids(name: &str) -> bool {
         || (suggests_person_id(name) && suggests_ids(name))
 }
 
+/// Returns whether a column name indicates IDs by which tables can be joined.
+pub(crate) fn suggests_keys(name: &str) -> bool {
+    suggests_ids(name) || suggests_person_id(name) || ["household", "account"].contains(&name.to_lowercase().as_str())
+}
+
 pub(crate) fn suggests_dates(name: &str) -> bool {
     let lower = name.to_lowercase();
     has_any_word(name, &DATE_WORDS) || lower.ends_with("date") || lower.ends_with("datum") || suggests_births(name)

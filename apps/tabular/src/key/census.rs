@@ -5,11 +5,12 @@ use std::{borrow::Cow, collections::HashMap, hash::BuildHasher as _};
 use foldhash::quality::RandomState;
 
 use super::{
-    JoinKey, PersonKind,
+    PersonKind,
     notes::KeyNote,
     reader::{Identifier, KeyReader},
+    shape::{KeyShape, ShapeCensus, without_prefix},
 };
-use crate::{Reason, values::is_digits};
+use crate::{Reason, Table, tally::BATCH_ROWS, values::is_digits};
 
 /// Number of distinct keys, from the start of a file, whose rows and spellings are tracked. A very frequent key is
 /// almost certainly among them.
@@ -28,7 +29,9 @@ pub(crate) struct KeyCensus {
     hasher: RandomState,
     /// The tracked keys, by the hash of their comparable form.
     keys: HashMap<u64, TrackedKey, RandomState>,
-    is_tracking: bool,
+    pending: Vec<PendingRow>,
+    prefix: Option<String>,
+    ids: ShapeCensus,
     rows: u64,
     /// The rows whose key has only digits, and those of them that start with a zero.
     numbers: u64,
@@ -44,6 +47,15 @@ pub(crate) struct KeyCensus {
     rounded_ids: u64,
 }
 
+/// A row whose key has yet to be looked up.
+struct PendingRow {
+    hash: u64,
+    spelling: u64,
+    line: u64,
+    /// `None` unless the key is a number that is too long for a spreadsheet.
+    is_rounded: Option<bool>,
+}
+
 struct TrackedKey {
     /// The hash of the first spelling, or `None` once a second spelling has occurred.
     spelling: Option<u64>,
@@ -52,12 +64,14 @@ struct TrackedKey {
 }
 
 impl KeyCensus {
-    pub(crate) fn new(key: JoinKey, is_tracking: bool) -> Self {
+    pub(crate) fn new(table: &Table) -> Self {
         Self {
-            reader: KeyReader(key),
+            reader: KeyReader(table.key_in_files()),
             hasher: RandomState::default(),
             keys: HashMap::default(),
-            is_tracking,
+            prefix: table.id_prefix().map(str::to_owned),
+            pending: Vec::new(),
+            ids: ShapeCensus::default(),
             rows: 0,
             numbers: 0,
             padded: 0,
@@ -71,11 +85,9 @@ impl KeyCensus {
 
     /// Reads the trimmed value on `line`, and returns the key to write, or `None` if the row is about no person.
     pub(crate) fn read<'a>(&mut self, text: &'a str, line: u64) -> Result<Option<Cow<'a, str>>, Reason> {
-        match self.reader.read(text)? {
+        match self.reader.read(self.prefix.as_ref().map_or(text, |prefix| without_prefix(text, prefix)))? {
             Identifier::Key(key) => {
-                if self.is_tracking {
-                    self.track(text, &key, line);
-                }
+                self.track(text, &key, line);
                 return Ok(Some(key));
             }
             Identifier::Missing => {}
@@ -91,21 +103,33 @@ impl KeyCensus {
         let is_number = kind == PersonKind::Id && is_digits(key);
         self.numbers += u64::from(is_number);
         self.padded += u64::from(is_number && key.len() > 1 && key.starts_with('0'));
-        let hash = self.hasher.hash_one(self.reader.comparable(key));
+        let comparable = self.reader.comparable(key);
+        if kind == PersonKind::Id {
+            self.ids.add(&comparable);
+        }
+        let hash = self.hasher.hash_one(comparable);
         // The notations of a hash cannot merge different people.
         let spelling = if kind.is_hashed() { hash } else { self.hasher.hash_one(text) };
-        if let Some(tracked) = self.keys.get_mut(&hash) {
-            tracked.rows += 1;
-            if tracked.spelling.take_if(|first| *first != spelling).is_some() {
-                self.collisions.get_or_insert((0, line)).0 += 1;
-            }
-        } else if self.keys.len() < MAX_TRACKED_KEYS {
-            let tracked = TrackedKey { spelling: Some(spelling), rows: 1, first_line: line };
-            self.keys.insert(hash, tracked);
-            let excess = key.trim_start_matches('0').get(SPREADSHEET_DIGITS..);
-            if let Some(excess) = excess.filter(|excess| is_number && !excess.is_empty()) {
-                self.long_ids += 1;
-                self.rounded_ids += u64::from(excess.bytes().all(|byte| byte == b'0'));
+        let excess =
+            key.trim_start_matches('0').get(SPREADSHEET_DIGITS..).filter(|excess| is_number && !excess.is_empty());
+        let is_rounded = excess.map(|excess| excess.bytes().all(|byte| byte == b'0'));
+        self.pending.push(PendingRow { hash, spelling, line, is_rounded });
+        if self.pending.len() == BATCH_ROWS {
+            self.flush();
+        }
+    }
+
+    fn flush(&mut self) {
+        for PendingRow { hash, spelling, line, is_rounded } in self.pending.drain(..) {
+            if let Some(tracked) = self.keys.get_mut(&hash) {
+                tracked.rows += 1;
+                if tracked.spelling.take_if(|first| *first != spelling).is_some() {
+                    self.collisions.get_or_insert((0, line)).0 += 1;
+                }
+            } else if self.keys.len() < MAX_TRACKED_KEYS {
+                self.keys.insert(hash, TrackedKey { spelling: Some(spelling), rows: 1, first_line: line });
+                self.long_ids += u64::from(is_rounded.is_some());
+                self.rounded_ids += u64::from(is_rounded == Some(true));
             }
         }
     }
@@ -115,7 +139,12 @@ impl KeyCensus {
         if self.numbers * 2 > self.rows { self.padded } else { 0 }
     }
 
-    pub(crate) fn notes(&self) -> Vec<KeyNote> {
+    pub(crate) fn shape(&self) -> Option<KeyShape> {
+        self.ids.shape(|id| id)
+    }
+
+    pub(crate) fn notes(&mut self) -> Vec<KeyNote> {
+        self.flush();
         let rows = self.placeholders;
         let is_rounded = self.long_ids >= MIN_ROUNDED_IDS && self.rounded_ids == self.long_ids;
         let notes = [

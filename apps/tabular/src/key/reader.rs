@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::HashSet, sync::LazyLock};
 use super::{JoinKey, LetterCase, PersonKind, Removal, hash::read_hash, phone::PhoneShape};
 use crate::{
     Reason,
-    values::{is_digits, is_graphic, is_missing, is_shortened, without_exponent},
+    values::{is_digits, is_graphic, is_missing, is_shortened, lower_case, without_exponent},
 };
 
 /// Maximum length of a person identifier, in characters.
@@ -111,8 +111,7 @@ impl KeyReader {
 
     /// Returns a key in the form in which clean rooms compare it.
     pub(crate) fn comparable<'a>(&self, key: &'a str) -> Cow<'a, str> {
-        let is_lower_case = key.bytes().fold(true, |all, byte| all & byte.is_ascii() & !byte.is_ascii_uppercase());
-        if is_lower_case || self.0.matching.case == LetterCase::Keep { key.into() } else { key.to_lowercase().into() }
+        if self.0.matching.case == LetterCase::Keep { key.into() } else { lower_case(key) }
     }
 
     fn read_id<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, Reason> {
@@ -157,7 +156,7 @@ fn without_person(text: &str) -> Option<Identifier<'static>> {
     let is_placeholder = is_among(&PLACEHOLDERS, text)
         || text.chars().all(is_filler)
         || is_zeros
-        || text.split_once('@').is_some_and(|(local, _)| is_among(&PLACEHOLDER_MAILBOXES, local))
+        || split_address(text).is_some_and(|(local, _)| is_among(&PLACEHOLDER_MAILBOXES, local))
         || read_hash(text).is_some_and(|hash| PLACEHOLDER_HASHES.contains(&hash));
     is_placeholder.then_some(Identifier::Placeholder)
 }
@@ -179,9 +178,17 @@ fn whole_id(text: &str) -> Result<Cow<'_, str>, Reason> {
     }
 }
 
+fn split_address(text: &str) -> Option<(&str, &str)> {
+    let at = memchr::memchr(b'@', text.as_bytes())?;
+    text.get(..at).zip(text.get(at + 1..))
+}
+
 pub(crate) fn is_email(text: &str) -> bool {
-    let has_parts = text.split_once('@').is_some_and(|(local, host)| {
-        !local.is_empty() && host.contains('.') && !host.starts_with('.') && !host.ends_with('.')
+    let has_parts = split_address(text).is_some_and(|(local, host)| {
+        !local.is_empty()
+            && host.bytes().rev().any(|byte| byte == b'.')
+            && !host.starts_with('.')
+            && !host.ends_with('.')
     });
     has_parts
         && text.bytes().filter(|byte| matches!(byte, b',' | b';' | b'<' | b'>' | b'@' | b'"')).count() == 1
@@ -191,7 +198,7 @@ pub(crate) fn is_email(text: &str) -> bool {
 /// Removes the dots and any `+suffix` from the local part of a Gmail address, which Gmail ignores when it delivers
 /// mail. Returns `None` if the rule does not change the address.
 pub(crate) fn apply_gmail_rule(address: &str) -> Option<String> {
-    let (local, host) = address.split_once('@')?;
+    let (local, host) = split_address(address)?;
     let is_gmail = ["gmail.com", "googlemail.com"].iter().any(|gmail| gmail.eq_ignore_ascii_case(host));
     let mailbox = local.split('+').next().filter(|_| is_gmail)?.replace('.', "");
     (mailbox != local && !mailbox.is_empty()).then(|| format!("{mailbox}@{host}"))

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     DateForm, NumberForm, Reason,
-    values::{ExactNumber, NULL_MARKERS, TimeOfDay, WrittenDay, is_missing_word},
+    key::without_prefix,
+    values::{ExactNumber, NULL_MARKERS, TimeOfDay, WrittenDay, is_missing_word, may_be_missing_word},
 };
 
 const MICROS_PER_DAY: i64 = 86_400_000_000;
@@ -59,7 +60,7 @@ impl<'a> Cell<'a> {
     pub(super) fn written(text: &'a str) -> Self {
         match text {
             "" => Self::Null,
-            _ if NULL_MARKERS.contains(&text) => Self::Marker(text),
+            _ if may_be_missing_word(text) && NULL_MARKERS.contains(&text) => Self::Marker(text),
             _ => Self::Written(text),
         }
     }
@@ -71,6 +72,19 @@ impl<'a> Cell<'a> {
         }
     }
 
+    /// Removes the prefix that the owner has chosen from an ID, unless that stands for a missing value.
+    #[inline]
+    pub(super) fn without_prefix(self, reading: &ColumnChoice) -> Self {
+        let Some(prefix) = &reading.prefix else { return self };
+        match self {
+            Self::Written(id) | Self::Typed(id) if reading.declares(id) => self,
+            Self::Written(id) => Self::Written(without_prefix(id, prefix)),
+            Self::Typed(id) => Self::Typed(without_prefix(id, prefix)),
+            _ => self,
+        }
+    }
+
+    #[inline]
     pub(super) fn absence(self, reading: &ColumnChoice) -> Option<Absence> {
         let text = self.text()?;
         if reading.declares(text) {
@@ -86,21 +100,23 @@ impl<'a> Cell<'a> {
     /// Returns the value, or `None` if the cell does not fit the type.
     pub(super) fn convert(self, kind: ValueType, reading: &ColumnChoice) -> Option<Value<'a>> {
         let is_string = matches!(kind, ValueType::Text | ValueType::Binary);
-        let text = match self {
+        let cell = self.without_prefix(reading);
+        let text = match cell {
             Self::Null => return Some(Value::Null),
             Self::Bytes(bytes) => return (kind == ValueType::Binary).then_some(Value::Bytes(bytes)),
             Self::Written(text) | Self::Marker(text) | Self::Typed(text) => text,
         };
-        match self.absence(reading) {
+        match cell.absence(reading) {
             Some(Absence::Declared | Absence::Marker) => Some(Value::Null),
             _ if is_string => Some(Value::Bytes(text.as_bytes())),
             Some(Absence::Word) => Some(Value::Null),
             None if kind == ValueType::Boolean => read_boolean(text).map(Value::Boolean),
             None if kind.is_time() => time_value(read_time(text, reading.date).ok()?, kind, reading),
-            None => self.number(reading.number).ok()?.value(kind, reading.kind.is_some()),
+            None => cell.number(reading.number).ok()?.value(kind, reading.kind.is_some()),
         }
     }
 
+    #[inline]
     pub(super) fn number(self, form: Option<NumberForm>) -> Result<Number, Reason> {
         let (text, is_typed) = (self.text().ok_or(Reason::NoNumber)?, matches!(self, Self::Typed(_)));
         match ExactNumber::read(text, if is_typed { Some(NumberForm::DecimalPoint) } else { form }) {

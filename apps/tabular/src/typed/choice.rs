@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use super::value_type::ValueType;
-use crate::{DateForm, NumberForm};
+use crate::{DateForm, KeyShape, NumberForm};
 
 const NUMBER_FORMS: [(NumberForm, &str); 2] =
     [(NumberForm::DecimalPoint, "decimal-point"), (NumberForm::DecimalComma, "decimal-comma")];
@@ -18,7 +18,7 @@ const DATE_FORMS: [(DateForm, &str); 6] = [
     (DateForm::UnixSeconds, "unix-seconds"),
     (DateForm::UnixMilliseconds, "unix-milliseconds"),
 ];
-const FLAGS: [(Flag, &str); 17] = [
+const FLAGS: [(Flag, &str); 18] = [
     (Flag::MissingWords, "missing-words"),
     (Flag::KeepNull, "keep-null"),
     (Flag::AnyUnit, "any-unit"),
@@ -36,6 +36,7 @@ const FLAGS: [(Flag, &str); 17] = [
     (Flag::Gone, "gone"),
     (Flag::Capped, "capped"),
     (Flag::Person, "person"),
+    (Flag::NoShape, "no-shape"),
 ];
 /// Pairs of flags that replace each other.
 const OPPOSITES: [[Flag; 2]; 5] = [
@@ -61,6 +62,10 @@ pub struct ColumnChoice {
     pub(super) range: Option<(i64, i64)>,
     pub(super) row_limit: Option<u32>,
     pub(super) zone: Option<String>,
+    /// The text that is removed from before the number in an ID.
+    pub(super) prefix: Option<String>,
+    /// The shape that the owner has confirmed for the IDs, although others differ.
+    pub(super) shape: Option<KeyShape>,
     /// One bit for each [`Flag`].
     flags: u32,
 }
@@ -115,6 +120,8 @@ pub(super) enum Flag {
     Capped,
     /// The column identifies a person, although another ID repeats and this one does not.
     Person,
+    /// The other parties do not see the shape of the IDs.
+    NoShape,
 }
 
 /// The error for a choice that does not exist. Holds the unknown part.
@@ -124,7 +131,7 @@ pub(super) enum Flag {
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
      spreadsheet-dates, unix-seconds, unix-milliseconds, missing:WORD, keep:VALUE, missing-words, keep-null, any-unit, utc, \
      microseconds, verbatim, keep-totals, drop-totals, keep-subtotals, drop-subtotals, drop-empty, quoted, unquoted, \
-     removed or gone. A table for queries also takes range:LEAST..MOST, rows:LIMIT, capped, zone:NAME and person. \
+     prefix:TEXT, shape:SHAPE, no-shape, removed or gone. A table for queries also takes range:LEAST..MOST, rows:LIMIT, capped, zone:NAME and person. \
      Join several choices with +"
 )]
 pub struct InvalidChoice(String);
@@ -146,6 +153,8 @@ impl ColumnChoice {
         self.range = other.range.or(self.range);
         self.row_limit = other.row_limit.or(self.row_limit);
         self.zone = other.zone.clone().or(self.zone);
+        self.prefix = other.prefix.clone().or(self.prefix);
+        self.shape = other.shape.clone().or(self.shape);
         self.missing.retain(|word| !other.kept.contains(word));
         self.kept.retain(|word| !other.missing.contains(word));
         self.missing = self.missing.iter().chain(&other.missing).unique().cloned().collect();
@@ -156,7 +165,7 @@ impl ColumnChoice {
     /// Returns whether a description for queries can express the choice.
     pub fn suits_queries(&self) -> bool {
         let mut others = self.clone();
-        for flag in [Flag::Removed, Flag::AnyUnit, Flag::Capped, Flag::Person] {
+        for flag in [Flag::Removed, Flag::AnyUnit, Flag::Capped, Flag::Person, Flag::NoShape] {
             others.remove(flag);
         }
         others.kind.is_none_or(ChosenType::suits_ids) && others.first_year.is_none() && others.flags == 0
@@ -219,6 +228,10 @@ impl ColumnChoice {
         first - first % 100 + if year < first % 100 { 100 } else { 0 }
     }
 
+    pub(super) fn confirming(shape: KeyShape) -> Self {
+        Self { shape: Some(shape), ..Self::default() }
+    }
+
     pub(super) fn dates(form: DateForm) -> Self {
         Self { date: Some(form), ..Self::default() }
     }
@@ -242,9 +255,17 @@ impl ColumnChoice {
             range: range.and_then(|(least, most)| least.parse().ok().zip(most.parse().ok())),
             row_limit: text.strip_prefix("rows:").and_then(|limit| limit.parse().ok()),
             zone: text.strip_prefix("zone:").map(str::to_owned),
+            prefix: text.strip_prefix("prefix:").map(str::to_owned),
+            shape: text.strip_prefix("shape:").and_then(|shape| shape.parse().ok()),
             flags: find(&FLAGS, text).map_or(0, |flag| 1 << flag as u8),
         };
         (!choice.is_empty()).then_some(choice)
+    }
+}
+
+impl From<ValueType> for ChosenType {
+    fn from(kind: ValueType) -> Self {
+        Self::Exactly(kind)
     }
 }
 
@@ -295,6 +316,8 @@ impl fmt::Display for ColumnChoice {
         parts.extend(self.range.map(|(least, most)| format!("range:{least}..{most}")));
         parts.extend(self.row_limit.map(|limit| format!("rows:{limit}")));
         parts.extend(self.zone.iter().map(|zone| format!("zone:{zone}")));
+        parts.extend(self.prefix.iter().map(|prefix| format!("prefix:{prefix}")));
+        parts.extend(self.shape.iter().map(|shape| format!("shape:{shape}")));
         f.pad(&parts.join("+"))
     }
 }

@@ -174,6 +174,9 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         if !(is_decided || is_described || agreed.is_some() || options.excluded.added.contains(&folded)) {
             choice = choice.merged(&Flag::Removed.into());
         }
+        if options.excluded.shapeless.contains(&folded) {
+            choice = choice.merged(&Flag::NoShape.into());
+        }
         let mut normalisations = Normalisations::default();
         if header.is_empty() {
             normalisations.state(Code::Renamed, 1, "The column has no name in the file.".to_owned());
@@ -184,13 +187,13 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             normalisations.state(Code::Partition, 1, "The directory names supply the values.".to_owned());
         }
         Some(Column {
+            survey: Survey::new(&name, &choice, agreed),
             name,
             source: source.clone(),
             agreed: agreed.map(|agreed| agreed.kind),
             is_dispensable: header.is_empty() && agreed.is_none() && choice.is_empty(),
             is_numbered: header != source && without_number(source) != source,
             is_decided,
-            survey: Survey::new(&choice, agreed),
             choice,
             doubt: None,
             normalisations,

@@ -3,10 +3,14 @@
 use super::{
     choice::{ChosenType, ColumnChoice, Flag},
     error::{Question, QuestionKind},
+    known_shapes::KnownShapes,
     survey::CodeCensus,
     value_type::ValueType,
 };
-use crate::{Column, JoinKey, MAX_ROW_LIMIT, PersonKind, Removal, Table, guess::step, wording::pluralise};
+use crate::{
+    Column, ConversionSummary, JoinKey, KeyShape, MAX_ROW_LIMIT, PersonKind, Removal, Table, guess::step,
+    wording::pluralise,
+};
 
 /// The share of a column's sum that its range can change without a question.
 const MAX_CAPPED_SHARE: f64 = 0.01;
@@ -95,7 +99,8 @@ impl Doubts {
             ("integer", "Remove the zeros. Every owner whose IDs have them must choose this."),
             ("text", "Keep the zeros. Every owner's IDs must have as many, and keep them."),
         ];
-        let is_open = rows > 0 && table.id_type().is_none();
+        let confirmed = table.answers.get(&table.person.column).and_then(|answers| answers.shape.as_ref());
+        let is_open = rows > 0 && table.id_type().is_none() && confirmed.is_none_or(KeyShape::is_any);
         is_open.then(|| ask(QuestionKind::LeadingZeros, table.person.header(), &explanation, &choices))
     }
 
@@ -142,6 +147,28 @@ impl Table {
         key
     }
 
+    /// Returns the text that is removed from before the number in each ID.
+    pub(crate) fn id_prefix(&self) -> Option<&str> {
+        self.answers.get(&self.person.column)?.prefix.as_deref()
+    }
+
+    /// Returns the shape that the other parties see of the IDs in the file with this `report`.
+    pub fn shared_shape<'a>(&self, report: &'a ConversionSummary) -> Option<&'a KeyShape> {
+        let declines = self.answers.get(&self.person.column).is_some_and(|answers| answers.has(Flag::NoShape));
+        report.shape.as_ref().filter(|shape| !declines && !shape.is_any())
+    }
+
+    /// Adds to a file's `report` the question about IDs that would not match the `known` ones.
+    pub fn compare_shape(&self, known: &KnownShapes, report: &mut ConversionSummary) {
+        let answers = self.answers.get(&self.person.column).cloned().unwrap_or_default();
+        let shape = report.shape.as_ref();
+        if let Some(question) = shape.and_then(|own| known.question(self.person.header(), own, &answers)) {
+            // This question has the answer that suits the other table.
+            report.questions.retain(|question| question.kind != QuestionKind::LeadingZeros);
+            report.questions.push(question);
+        }
+    }
+
     /// Applies a choice to the column with this name or header. Returns `None` if there is no such column, and
     /// otherwise whether the whole choice suits it. The caller must [check](Self::check) the description afterwards.
     pub fn apply(&mut self, named: &str, choice: &ColumnChoice) -> Option<bool> {
@@ -157,9 +184,12 @@ impl Table {
         };
         let name = if is_named(&self.person.column, self.person.header()) {
             take(Flag::Capped);
+            take(Flag::NoShape);
             rest.remove(Flag::Person);
             let has_ids = self.person.key().kind == PersonKind::Id;
             answers.kind = rest.kind.take_if(|kind| has_ids && kind.suits_ids());
+            answers.prefix = rest.prefix.take_if(|_| has_ids);
+            answers.shape = rest.shape.take();
             self.most_rows = rest.row_limit.take().or(self.most_rows);
             self.person.column.clone()
         } else if choice.has(Flag::Removed) {

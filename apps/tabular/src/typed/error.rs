@@ -224,6 +224,8 @@ pub enum QuestionKind {
     RowLimit,
     /// A description's time zone seems to put dates on the wrong day.
     TimeZone,
+    /// IDs are written differently from those in another table, or in the previous file.
+    KeyShape,
 }
 
 impl Question {

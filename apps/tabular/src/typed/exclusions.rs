@@ -21,6 +21,9 @@ pub struct Exclusions {
     /// name.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub added: BTreeSet<String>,
+    /// The columns whose shape the parties do not see, by lower-case name.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) shapeless: BTreeSet<String>,
 }
 
 impl Exclusions {
@@ -31,6 +34,7 @@ impl Exclusions {
             *known = std::mem::take(known).merged(&choice);
         }
         self.hidden = self.hidden.max(other.hidden);
+        self.shapeless.extend(other.shapeless);
     }
 
     /// Returns whether the column with this header is left out.
@@ -63,6 +67,8 @@ impl Schema {
         let filters = self.columns.iter().filter(|column| column.reading.drops_rows());
         let mut columns = self.removed.clone();
         columns.extend(filters.map(|column| (column.name.to_lowercase(), column.reading.row_filter())));
-        Exclusions { columns, hidden: self.hidden, added: BTreeSet::new() }
+        let shapeless = self.columns.iter().filter(|column| column.reading.has(Flag::NoShape));
+        let shapeless = shapeless.map(|column| column.name.to_lowercase()).collect();
+        Exclusions { columns, hidden: self.hidden, added: BTreeSet::new(), shapeless }
     }
 }

@@ -125,6 +125,9 @@ impl Plan {
                     continue;
                 }
             };
+            let shape = column.survey.shape(verdict.kind);
+            let known = shape.as_ref().zip(options.shapes.get(&column.name.to_lowercase()));
+            questions.extend(known.and_then(|(own, known)| known.question(&column.name, own, &verdict.reading)));
             if agreed.is_some() && column.agreed.is_none() {
                 column.normalisations.state(Code::NewColumn, 1, "The column is new.".to_owned());
             }
@@ -133,6 +136,7 @@ impl Plan {
                 name: column.name.clone(),
                 kind: verdict.kind,
                 missing: (verdict.kind != ValueType::Nested).then_some(verdict.missing),
+                shape: shape.filter(|shape| !shape.is_any() && !verdict.reading.has(Flag::NoShape)),
                 normalisations: column.normalisations.0,
             });
             sources.push(column.source);

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::value_type::ValueType;
-use crate::{Setting, wording::pluralise};
+use crate::{KeyShape, Setting, wording::pluralise};
 
 /// The width beyond which a column name no longer widens the printed table.
 const MAX_NAME_WIDTH: usize = 32;
@@ -33,6 +33,9 @@ pub struct ColumnReport {
     pub kind: ValueType,
     /// The number of nulls. It is unknown for a nested column.
     pub missing: Option<u64>,
+    /// The shape of the column's IDs, unless the owner keeps it from the other parties.
+    #[serde(skip)]
+    pub shape: Option<KeyShape>,
     pub normalisations: Vec<Normalisation>,
 }
 
@@ -150,6 +153,9 @@ impl fmt::Display for Report {
             match column.missing {
                 Some(missing @ 1..) => write!(f, "{:14}  {missing} missing", column.kind)?,
                 _ => write!(f, "{}", column.kind)?,
+            }
+            if let Some(shape) = &column.shape {
+                write!(f, "\n      The IDs look like {shape}, which the parties see if you share the columns.")?;
             }
             for normalisation in &column.normalisations {
                 write!(f, "\n      {}", normalisation.text)?;

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     FileError, FileNote,
-    file::{CellKind, StoredColumn, StoredFile, StoredKind},
+    file::{CellKind, Decoded, StoredColumn, StoredFile, StoredKind},
 };
 
 /// Memory for the converted cells that are handed to the writer together.
@@ -195,7 +195,8 @@ fn is_copied(stored: &StoredColumn, kind: Option<ValueType>, reading: &ColumnCho
     };
     // Arrow reads a folder with the first part's unit of time, and fails on values that are more precise.
     let has_coarser_unit = stored.has_milliseconds && has_mixed_units;
-    stored.is_portable && kind == Some(own) && reading.missing.is_empty() && !has_coarser_unit
+    let is_changed = !reading.missing.is_empty() || reading.prefix.is_some();
+    stored.is_portable && kind == Some(own) && !is_changed && !has_coarser_unit
 }
 
 /// Returns a stored cell. `kind` is the type to which it is converted, if that is known.
@@ -239,14 +240,21 @@ fn survey(
         is_unchanged &=
             is_copied && matches!(slot, Slot::Field(own) if *own == at) && stored.field.name() == column.name;
         // Copied text must still be valid UTF-8.
-        let needs_cells = !is_copied || kind == Some(ValueType::Text);
+        let needs_cells = !is_copied || kind == Some(ValueType::Text) || survey.ids.is_some();
         for (group, rows) in file.groups() {
             if kind == Some(ValueType::Nested) {
                 file.check_chunks(group, stored)?;
                 continue;
             }
-            let take = |bytes: &[u8], cell_kind| {
-                place.line += 1;
+            let take = |decoded: Decoded<'_>| {
+                let (bytes, cell_kind) = match decoded {
+                    Decoded::Cell(bytes, kind) => (bytes, kind),
+                    Decoded::Number(number) => {
+                        survey.add_copied(number);
+                        return Ok(());
+                    }
+                };
+                place.line += u64::from(needs_cells);
                 survey.unreadable.add_if(matches!(cell_kind, CellKind::Unusable(_)), place);
                 let cell = cell(bytes, cell_kind, stored, kind);
                 let is_trimmed = !matches!(cell, Cell::Bytes(_)) && cell.text().map_or(0, str::len) < bytes.len();
@@ -315,7 +323,10 @@ pub(super) fn write(
                 Ok::<(), ImportError>(())
             };
             if let Some(stored) = stored_column(&file, *slot) {
-                let take = |bytes: &[u8], kind| push(cell(bytes, kind, stored, Some(column.kind)));
+                let take = |decoded: Decoded<'_>| match decoded {
+                    Decoded::Cell(bytes, kind) => push(cell(bytes, kind, stored, Some(column.kind))),
+                    Decoded::Number(_) => Ok(()),
+                };
                 let report = || meter.add(file.take_bytes_read()).map_err(ImportError::Read);
                 file.decode((group, stored), true, take, report)?;
             } else if let Slot::Partition(value) = slot {

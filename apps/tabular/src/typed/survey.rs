@@ -21,7 +21,9 @@ use super::{
     value_type::ValueType,
 };
 use crate::{
-    Setting,
+    KeyShape, Setting,
+    guess::topics::suggests_keys,
+    key::ShapeCensus,
     values::{WrittenDay, is_missing_word},
     wording::pluralise,
 };
@@ -229,10 +231,12 @@ pub(crate) struct Survey {
     pub(super) subtotals: Occurrences,
     /// The numbers in a workbook that have more digits than a spreadsheet keeps.
     pub(super) long_numbers: Occurrences,
+    /// A sample of the values, if the column seems to hold IDs.
+    pub(super) ids: Option<Box<ShapeCensus>>,
 }
 
 impl Survey {
-    pub(super) fn new(choice: &ColumnChoice, agreed: Option<&SchemaColumn>) -> Self {
+    pub(super) fn new(name: &str, choice: &ColumnChoice, agreed: Option<&SchemaColumn>) -> Self {
         let mut reading = agreed.map(|agreed| agreed.reading.clone()).unwrap_or_default();
         let kind = agreed.filter(|agreed| !agreed.is_untyped).map(|agreed| agreed.kind);
         let implies_numbers = choice.number.is_some() || choice.has(Flag::AnyUnit);
@@ -250,9 +254,12 @@ impl Survey {
         if goal.exactly() != kind {
             reading.kind = None;
         }
+        let reading = reading.merged(choice);
+        let has_ids = suggests_keys(name) || reading.prefix.is_some() || reading.shape.is_some();
         Self {
             goal,
-            reading: reading.merged(choice),
+            ids: has_ids.then(Box::default),
+            reading,
             agreed: agreed.map(|agreed| (agreed.kind, agreed.unit)),
             was_untyped: goal == Goal::Any && agreed.is_some(),
             ..Self::default()
@@ -270,6 +277,7 @@ impl Survey {
     }
 
     pub(super) fn add(&mut self, cell: Cell<'_>, place: Place) -> Parsed {
+        let cell = cell.without_prefix(&self.reading);
         match (cell, cell.absence(&self.reading)) {
             (Cell::Null, _) => (self.nulls, self.last_null) = (self.nulls + 1, Some(place)),
             (_, Some(Absence::Declared)) => self.declared += 1,
@@ -280,6 +288,9 @@ impl Survey {
             }
             (_, None) => {
                 self.filled += 1;
+                if let Some((ids, id)) = self.ids.as_mut().zip(cell.text()) {
+                    ids.add(id);
+                }
                 self.kept_words += u64::from(matches!(cell, Cell::Typed(text) if is_missing_word(text)));
                 if self.is_certainly_text {
                     self.add_lookalike(cell, place);
@@ -292,6 +303,21 @@ impl Survey {
             }
         }
         Parsed::Missing
+    }
+
+    /// Adds a number that is stored without a conversion, which only needs to be examined for codes.
+    pub(super) fn add_copied(&mut self, number: f64) {
+        self.numbers.get_or_insert_default().add_copied(number);
+    }
+
+    /// Returns the shape that the column's IDs have when they are stored with the type `kind`.
+    pub(super) fn shape(&self, kind: ValueType) -> Option<KeyShape> {
+        let ids = self.ids.as_ref()?;
+        match kind {
+            ValueType::Text => ids.shape(|id| id),
+            ValueType::Integer | ValueType::Int => ids.shape(|id| id.trim_end_matches(".0").trim_start_matches('0')),
+            _ => None,
+        }
     }
 
     /// Returns `None` unless the value is of a kind that the goal allows.

@@ -65,7 +65,7 @@ impl WrittenDay {
         let read = Self {
             year: i32::from(pair(c1, c2)?) * 100 + i32::from(pair(y1, y2)?),
             has_century: true,
-            month: Month::try_from(pair(m1, m2)?).ok()?,
+            month: Month::December.nth_next(pair(m1, m2).filter(|month| (1..=12).contains(month))?),
             day: pair(d1, d2)?,
             time,
             reading,
@@ -236,6 +236,18 @@ impl WrittenDay {
             [None, None] => Err(Reason::DayOutside),
         }
     }
+}
+
+/// Appends a date whose year has at most four digits.
+pub(crate) fn write_date(date: Date, text: &mut Vec<u8>) {
+    let (year, month, day) = date.to_calendar_date();
+    let [[c1, c2], [y1, y2], [m1, m2], [d1, d2]] =
+        [(year / 100) as u8, (year % 100) as u8, month.into(), day].map(two_digits);
+    text.extend([c1, c2, y1, y2, b'-', m1, m2, b'-', d1, d2]);
+}
+
+pub(crate) fn two_digits(number: u8) -> [u8; 2] {
+    [b'0' + number / 10, b'0' + number % 10]
 }
 
 /// Splits a plain number into its integer part and the digits of its fraction.

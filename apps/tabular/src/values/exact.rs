@@ -43,10 +43,12 @@ pub(crate) struct ExactNumber {
 
 impl ExactNumber {
     /// Parses a number, which can include separators, an exponent, and a currency symbol or percent sign.
+    #[inline]
     pub(crate) fn read(text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
         Self::read_plain(text.as_bytes(), form).map_or_else(|| Self::read_any(text, form), Ok)
     }
 
+    #[cold]
     fn read_any(text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
         if !text.bytes().any(|byte| byte.is_ascii_digit()) {
             return Err(Reason::NoNumber);
@@ -150,6 +152,10 @@ impl ExactNumber {
     /// Returns the value cut to `scale` decimal places as a multiple of the last, if that fits, and whether it is exact.
     pub(super) fn truncated(&self, scale: u8) -> Option<(i128, bool)> {
         let shift = self.exponent + i32::from(scale);
+        if let (Ok(digits), Some(unit)) = (i64::try_from(self.digits), power_of_ten(shift)) {
+            let magnitude = i128::from(digits) * i128::from(unit);
+            return Some((if self.is_negative { -magnitude } else { magnitude }, !self.is_truncated));
+        }
         let (magnitude, rest) = match 10_u128.checked_pow(shift.unsigned_abs()) {
             _ if shift == 0 || self.digits == 0 => (self.digits, 0),
             unit if shift > 0 => (self.digits.checked_mul(unit?)?, 0),
@@ -162,8 +168,16 @@ impl ExactNumber {
 
     /// Returns the value quickly, to about 15 digits.
     pub(crate) fn approximate(&self) -> f64 {
-        let digits = if self.is_negative { -(self.digits as f64) } else { self.digits as f64 };
-        if self.exponent == 0 { digits } else { digits / 10_f64.powi(-self.exponent) }
+        #[cold]
+        fn general(digits: u128, exponent: i32) -> f64 {
+            digits as f64 / 10_f64.powi(-exponent)
+        }
+
+        let magnitude = match (i64::try_from(self.digits), power_of_ten(-self.exponent)) {
+            (Ok(digits), Some(unit)) => digits as f64 / unit as f64,
+            _ => general(self.digits, self.exponent),
+        };
+        if self.is_negative { -magnitude } else { magnitude }
     }
 
     /// Returns the nearest floating-point number.
@@ -193,6 +207,11 @@ impl ExactNumber {
         let places = written.len().saturating_sub(1);
         !self.is_truncated && (has_digits(format!("{float:e}")) || has_digits(format!("{float:.places$e}")))
     }
+}
+
+/// Returns the powers that most numbers need, without a calculation.
+fn power_of_ten(exponent: i32) -> Option<i64> {
+    [1, 10, 100, 1000, 10_000, 100_000, 1_000_000, 10_000_000].get(usize::try_from(exponent).ok()?).copied()
 }
 
 fn without_currency(text: &str) -> &str {

@@ -43,11 +43,6 @@ impl WrittenNumber {
         (self.scaled + self.scaled.signum() * unit / 2) / unit
     }
 
-    /// Returns whether the value can be written exactly with `decimals` decimal places.
-    pub(crate) fn is_exact_with(self, decimals: u8) -> bool {
-        self.is_exact && self.scaled % unit(decimals) == 0
-    }
-
     /// Returns the number of decimal places that the value has after rounding to [`MAX_DECIMALS`] places. The rounding
     /// removes the noise in a floating-point export such as `0.30000000000000004`.
     pub(crate) fn places(self) -> u8 {
@@ -77,16 +72,31 @@ pub struct FixedPoint {
     pub decimals: u8,
 }
 
+impl FixedPoint {
+    pub(crate) fn write(self, text: &mut Vec<u8>) {
+        let mut buffer = itoa::Buffer::new();
+        let magnitude = self.scaled.unsigned_abs();
+        let digits = match u64::try_from(magnitude) {
+            Ok(short) => buffer.format(short),
+            Err(_) => buffer.format(magnitude),
+        };
+        let places = usize::from(self.decimals);
+        let (whole, fraction) = digits.as_bytes().split_at(digits.len().saturating_sub(places));
+        text.extend((self.scaled < 0).then_some(b'-'));
+        text.extend_from_slice(if whole.is_empty() { b"0" } else { whole });
+        if places > 0 {
+            text.push(b'.');
+            text.resize(text.len() + places - fraction.len(), b'0');
+            text.extend_from_slice(fraction);
+        }
+    }
+}
+
 impl fmt::Display for FixedPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.decimals == 0 {
-            return write!(f, "{}", self.scaled);
-        }
-        let sign = if self.scaled < 0 { "-" } else { "" };
-        let scale = u128::from(decimal_scale(self.decimals).unsigned_abs());
-        let magnitude = self.scaled.unsigned_abs();
-        let places = usize::from(self.decimals);
-        write!(f, "{sign}{}.{:0places$}", magnitude / scale, magnitude % scale)
+        let mut text = Vec::new();
+        self.write(&mut text);
+        f.write_str(&String::from_utf8_lossy(&text))
     }
 }
 
@@ -191,8 +201,8 @@ mod tests {
             ("9007199254.740991", 6, "9007199254.740991", true),
         ] {
             assert_eq!(written(text, Some(DecimalPoint), decimals).as_deref(), Ok(expected));
-            let number = WrittenNumber::read(text, Some(DecimalPoint)).unwrap();
-            assert_eq!(number.is_exact_with(decimals), is_exact, "{text}");
+            let number = ExactNumber::read(text, Some(DecimalPoint)).unwrap();
+            assert_eq!(number.scaled(decimals).is_some(), is_exact, "{text}");
         }
     }
 }

@@ -3,10 +3,10 @@
 use itertools::Itertools;
 use tabular::{
     Table, convert_leaving_out, guess,
-    typed::{ImportError, Options, Question, QuestionKind as Kind},
+    typed::{ImportError, KnownShapes, Options, Question, QuestionKind as Kind},
 };
 
-use super::typed::{after, choices, import, plan, questions, refusal, upload};
+use super::typed::{after, choices, content, import, plan, questions, refusal, upload, written};
 
 /// Returns a file of 3,000 people, each of whom has the value that `value` returns for their number.
 fn file(value: impl Fn(u32) -> &'static str) -> String {
@@ -74,6 +74,90 @@ fn d247_padded_ids_match_unpadded_ones_once_the_owner_says_so() {
             assert_eq!((questions.len(), rows == expected), (0, is_equal), "{answer}");
         }
         assert!(table.person.key().joins(&proposed(&plain).person.key()));
+    }
+}
+
+/// Returns a file of 2,000 households, whose IDs `id` writes.
+fn households(id: fn(u32) -> String) -> String {
+    format!("household,v\n{}", (1..=2000).map(|number| format!("{},1\n", id(number * 7))).join(""))
+}
+
+fn plain_numbers() -> KnownShapes {
+    KnownShapes { previous: None, others: vec![("visits".to_owned(), "999...".parse().unwrap())] }
+}
+
+#[test]
+fn d248_ids_for_queries_match_once_the_offered_removal_is_chosen() {
+    let convert = |table: &Table, file: &str| {
+        let mut rows = Vec::new();
+        let signed = Table::from_document(&table.to_document()).unwrap();
+        let mut report = convert_leaving_out(&signed, file.as_bytes(), &mut rows).unwrap();
+        signed.compare_shape(&plain_numbers(), &mut report);
+        (report.questions, rows)
+    };
+    let proposed = |file: &str| guess(file.as_bytes(), u64::MAX, Some("household")).unwrap().table("a/b", "c").unwrap();
+    let plain = households(|number| number.to_string());
+    let (questions, expected) = convert(&proposed(&plain), &plain);
+    assert_eq!(questions, []);
+    for file in [households(|number| format!("HH-{number:06}")), households(|number| format!("{number:06}"))] {
+        let [question] = convert(&proposed(&file), &file).0.try_into().unwrap();
+        assert_eq!((question.kind, question.choices.len()), (Kind::KeyShape, 2));
+        for ((choice, _), is_removal) in question.choices.iter().zip([true, false]) {
+            let mut table = proposed(&file);
+            assert_eq!(table.apply("household", choice), Some(true));
+            let (questions, rows) = convert(&table, &file);
+            assert_eq!((questions.len(), rows == expected), (0, is_removal), "{choice}");
+        }
+    }
+}
+
+#[test]
+fn d248_ids_for_jobs_match_once_the_offered_removal_is_chosen() {
+    let known = |options| Options { shapes: [("household".to_owned(), plain_numbers())].into(), ..options };
+    let expected = import(households(|number| number.to_string()), &known(Options::default()));
+    let text = households(|number| format!("HH-{number:06}"));
+    let parquet = written(&plan(&upload(&text), &Options::default()).unwrap(), 0);
+    for file in [text.into_bytes(), parquet] {
+        let [question] = questions(refusal(&file, &known(Options::default()))).try_into().unwrap();
+        assert_eq!(question.kind, Kind::KeyShape);
+        let first = plan(&upload(&file), &known(choices(&format!("household={}", question.choices[0].0)))).unwrap();
+        assert_eq!(content(&first), expected);
+        assert_eq!(import(&file, &known(after(&first, ""))), expected, "the answer holds for a refresh");
+    }
+}
+
+#[test]
+fn d248_owner_who_declines_shares_no_shape_in_later_files_either() {
+    let file = households(|number| format!("HH-{number:06}"));
+    let shape = |options: &Options| plan(&upload(&file), options).unwrap().report().columns[0].shape.clone();
+    assert_eq!(shape(&Options::default()), "HH-099999".parse().ok());
+    let declined = plan(&upload(&file), &choices("household=no-shape")).unwrap();
+    let elsewhere = Options { excluded: declined.exclusions(), ..Options::default() };
+    for options in [choices("household=no-shape"), after(&declined, ""), elsewhere] {
+        assert_eq!(shape(&options), None);
+    }
+}
+
+#[test]
+fn d248_placeholder_id_stays_missing_without_its_prefix() {
+    let imported = import("id,v\nHH-07,1\nHH-99,2\n", &choices("id=integer+prefix:HH-+missing:HH-99"));
+    assert_eq!(imported, "id integer, v integer / 7|1 / ~|2");
+}
+
+#[test]
+fn d247_parquet_file_for_jobs_raises_the_same_questions_about_placeholders() {
+    for (text, code) in [
+        (file(|number| if number % 9 == 0 { "-99" } else { ["40", "61"][number as usize % 2] }), "-99"),
+        (file(|number| if number % 9 == 0 { "-99" } else { ["4.50", "6.25"][number as usize % 2] }), "-99"),
+        (file(|number| if number % 9 == 0 { "9999-12-31" } else { "2025-03-01" }), "9999-12-31"),
+    ] {
+        let parquet = written(&plan(&upload(&text), &choices(&format!("v=keep:{code}"))).unwrap(), 0);
+        let [question] = questions(refusal(&parquet, &Options::default())).try_into().unwrap();
+        assert_eq!(question.choices[0].0.to_string(), format!("missing:{code}"));
+        for (choice, _) in &question.choices {
+            let answered = choices(&format!("v={choice}"));
+            assert_eq!(import(&parquet, &answered), import(&text, &answered), "{choice}");
+        }
     }
 }
 

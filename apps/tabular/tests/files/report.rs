@@ -34,16 +34,6 @@ fn report_counts_rows_people_and_changed_values() {
 }
 
 #[test]
-fn second_conversion_notices_any_change_to_the_rows() {
-    let first = tabular::convert(&super::payments(), super::FILE.as_bytes(), Vec::new()).unwrap();
-    for (value, is_same) in [("7", true), ("7,0", true), ("8", false), ("soon", false)] {
-        let (file, mut text) = (super::FILE.replace(";;7", &format!(";;{value}")), Vec::new());
-        let found = tabular::convert_again(&super::payments(), file.as_bytes().into(), &mut text, &first).unwrap();
-        assert_eq!((found, text == super::TEXT.as_bytes()), (is_same, is_same), "{value}");
-    }
-}
-
-#[test]
 fn invalid_rows_are_distinguished_from_rows_without_a_person() {
     let file = "email;day;Ort;Betrag (EUR)\nann@ada.example;;;1\n;;;2\nbob;;;3\ncem@ada.example;;;4;5\n";
     let report = convert_leaving_out(&super::payments(), file.as_bytes(), Vec::new()).unwrap();

@@ -1,7 +1,9 @@
 //! Tests times of day and the ends of periods.
 
 use serde_json::{Value, json};
-use tabular::{FileError, Guess, Reason, Table, TableWarning, convert, convert_leaving_out, guess};
+use tabular::{
+    FileError, Guess, Reason, Table, TableWarning, convert, convert_leaving_out, guess, typed::QuestionKind,
+};
 
 use super::{disclosure::file, table_from_json};
 
@@ -106,15 +108,18 @@ fn time_is_proposed_only_if_it_varies() {
 }
 
 #[test]
-fn wrong_time_zone_is_reported() {
-    let warnings = |zone, values: [&str; 2]| import(&described(json!({ "timeZone": zone })), &values.repeat(10)).1;
-    let column = || "at".to_owned();
+fn wrong_time_zone_raises_a_question() {
+    let questions = |zone, values: [&str; 2]| {
+        let source = file("id,at", 20, |row| format!("p{row},{}", values[row % 2]));
+        let report = convert_leaving_out(&described(json!({ "timeZone": zone })), source.as_bytes(), Vec::new());
+        Vec::from_iter(report.unwrap().questions.iter().map(|question| question.kind))
+    };
     let local = ["2025-01-01T00:00+01:00", "2025-07-01T00:00+02:00"];
     let utc = ["2024-12-31T23:00Z", "2025-06-30T22:00Z"];
-    assert_eq!(warnings("UTC", local), [TableWarning::DaysMoved { column: column() }]);
-    assert_eq!(warnings("UTC", utc), [TableWarning::MidnightElsewhere { column: column() }]);
-    assert_eq!(warnings("Europe/Berlin", local), []);
-    assert_eq!(warnings("Europe/Berlin", utc), []);
+    for values in [local, utc] {
+        assert_eq!(questions("UTC", values), [QuestionKind::TimeZone]);
+        assert_eq!(questions("Europe/Berlin", values), []);
+    }
 }
 
 #[test]

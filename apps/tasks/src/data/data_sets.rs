@@ -179,6 +179,8 @@ fn combine<'a>(
         let is_described = |data: &DataSet| table.describes(&data.owner, &data.name);
         let grant = granted.iter().find(|data| is_described(data));
         others.retain(|data| !is_described(data));
+        let shape = grants.iter().find(|grant| table.describes(&grant.input.owner, &grant.input.data));
+        let shape = shape.and_then(|grant| grant.shape.clone());
         all.push(DataSet {
             owner: grant.map_or(&table.owner, |grant| &grant.owner).clone(),
             name: table.name.clone(),
@@ -186,7 +188,7 @@ fn combine<'a>(
             size: grant.and_then(|grant| grant.size),
             granted_at: grant.and_then(|grant| grant.granted_at),
             awaits_removal: false,
-            columns: Some(described_columns(&table.newest().table)),
+            columns: Some(described_columns(&table.newest().table, shape)),
         });
     }
     all.append(&mut others);
@@ -194,7 +196,7 @@ fn combine<'a>(
     all
 }
 
-fn described_columns(table: &Table) -> Vec<SharedColumn> {
+fn described_columns(table: &Table, mut shape: Option<String>) -> Vec<SharedColumn> {
     let columns = table.columns.iter().map(|(name, column)| {
         let kind = match column {
             Column::Date { .. } => "date",
@@ -204,7 +206,9 @@ fn described_columns(table: &Table) -> Vec<SharedColumn> {
         };
         (name, kind)
     });
-    let shared = |(name, kind): (&String, &str)| SharedColumn { name: name.clone(), kind: kind.to_owned() };
+    // The person column comes first, and takes the shape.
+    let shared =
+        |(name, kind): (&String, &str)| SharedColumn { name: name.clone(), kind: kind.to_owned(), shape: shape.take() };
     std::iter::once((&table.person.column, "person")).chain(columns).map(shared).collect()
 }
 

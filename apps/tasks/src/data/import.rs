@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use itertools::Itertools;
 use protocol::imported_tables::{FILE_FORMAT, SharedColumn};
 use tabular::typed::{self, ColumnChoice, ImportError, Options, Plan, Question, Schema, ValueType};
 
@@ -51,7 +52,12 @@ impl ImportedTable {
 
     /// Returns the columns as the parties would see them.
     pub fn columns(&self) -> Vec<SharedColumn> {
-        columns_of(self.plan.schema())
+        let shared = |column: &typed::ColumnReport| SharedColumn {
+            name: column.name.clone(),
+            kind: column.kind.to_string(),
+            shape: column.shape.as_ref().map(ToString::to_string),
+        };
+        self.plan.report().columns.iter().map(shared).collect()
     }
 
     /// Chooses the columns that the parties see as complete, if they see the columns. Without a `choice`, these are
@@ -73,8 +79,7 @@ impl ImportedTable {
 
     /// Returns whether every column of `agreed` is still there, with the same type.
     pub(super) fn keeps(&self, agreed: &Schema) -> bool {
-        let columns = self.columns();
-        columns_of(agreed).iter().all(|column| columns.contains(column))
+        agreed.columns().all(|column| self.plan.schema().columns().contains(&column))
     }
 
     pub(super) fn write_part(
@@ -152,11 +157,6 @@ pub(super) fn schema_of(columns: &[SharedColumn]) -> Result<Schema> {
         Ok((column.name.clone(), kind))
     };
     Ok(Schema::from_columns(columns.iter().map(parse).collect::<Result<Vec<_>>>()?))
-}
-
-pub(super) fn columns_of(schema: &Schema) -> Vec<SharedColumn> {
-    let shared = |(name, kind): (&str, ValueType)| SharedColumn { name: name.to_owned(), kind: kind.to_string() };
-    schema.columns().map(shared).collect()
 }
 
 fn advance(progress: &mut Progress<'_>, bytes: u64) -> io::Result<()> {

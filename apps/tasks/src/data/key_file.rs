@@ -103,6 +103,7 @@ pub async fn grant(request: KeyRequest<'_>, choices: ServiceChoices, owner: &Own
         input: input.as_ref(),
         columns: None,
         complete: &[],
+        shapes: &[],
         route_line: "",
         exclusions: None,
         selected_file: request.files.path(),
@@ -125,8 +126,7 @@ async fn note_resumed_jobs(contract: &str, name: &str, input: &InputVersion, own
         return Ok(());
     };
     let root = input.root();
-    let next =
-        NextGrant { owner: me.id(), data: name, format: &input.format, version: Some(&root), changes_columns: false };
+    let next = NextGrant { owner: me.id(), data: name, format: &input.format, version: Some(&root), columns: None };
     let affected = unless_refused(Box::pin(affected_by(owner.service, contract, next)).await)?.unwrap_or_default();
     for job in affected.iter().filter(|job| job.is_resumed()) {
         owner.reporter.note(format!("warning: the job {job}"));

@@ -1,4 +1,4 @@
-//! An owner's unencrypted table, which is read once to check it and again to encrypt it.
+//! An owner's unencrypted table, which can be read several times.
 
 use std::{
     fs::File,

@@ -47,6 +47,7 @@ use crate::{
 use checks::ReplacedSecret;
 pub use checks::{HOST_NOT_ALLOWED, NAME_TAKEN};
 pub use content::Content;
+pub(crate) use current::or_default;
 pub use current::{CurrentData, Handling, Wish, pinned_jobs};
 pub use dated::table_to_refresh;
 use delivery::Route;
@@ -142,8 +143,11 @@ pub fn provide<'a>(
         let is_custody_chosen = key.in_service || replaced == Some(ReplacedSecret::PreviousVersion);
         let mut next = NextVersion::new(&request, key, replaced, &content, &journal, owner).await?;
         checks::check_choices(&next.services, is_custody_chosen, may_exclude_hosts, contract, owner).await?;
+        // Clean rooms then refuse the file until its description is signed.
+        next.label.awaits = publication.as_ref().and_then(Publication::pending_digest);
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
+            && table.keeps_shape
             && update.is_none()
             // The old key may not be locked, and a removal must not leave a key that opens later versions.
             && is_virtual
@@ -298,6 +302,7 @@ impl<'a> NextVersion<'a> {
         let readers = checks::readers(&self.services, contract, service).await?;
         journal.begin(self.record(&content), &readers, !self.request.is_replacing)?;
         let columns = content.shared_columns();
+        let shapes = content.shared_shapes();
         let complete = content.import_record().map(|import| import.complete).unwrap_or_default();
         let upload = Upload {
             store: &self.request.store,
@@ -318,6 +323,7 @@ impl<'a> NextVersion<'a> {
             input: sent.input.as_ref(),
             columns: columns.as_deref(),
             complete: &complete,
+            shapes: &shapes,
             exclusions: update,
             ..GrantedData::with_new_key(contract, name, &self.key, &self.key_file, &files)
         };

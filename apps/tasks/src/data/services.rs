@@ -12,7 +12,7 @@ use client::{ContractState, SecretOptions, Service};
 use crypto::{Zeroizing, dataset::GrantedFiles};
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{
-    imported_tables::{COMPLETE_LINE, EXCLUSIONS_LINE, SharedColumn, columns_line},
+    imported_tables::{COMPLETE_LINE, EXCLUSIONS_LINE, SHAPES_LINE, columns_line},
     owner_access::{MAX_SECRET_UTF16_UNITS, OwnGrant},
     terms::Terms,
 };
@@ -239,18 +239,24 @@ async fn refuse_existing_secret(data: &GrantedData<'_>, secret_id: Option<&Strin
     }
 }
 
-/// Returns the grant `text` with the columns that the owner shows to the parties.
-fn with_columns(text: &str, columns: &[SharedColumn], complete: &[String]) -> Result<Zeroizing<String>> {
-    let mut lines = columns_line(columns);
-    if !complete.is_empty() {
-        lines += &format!("{COMPLETE_LINE}{}\n", serde_json::json!(complete));
+/// Returns the grant `text` with the columns and shapes that the owner shows to the parties.
+fn with_columns(text: Zeroizing<String>, data: &GrantedData<'_>) -> Result<Zeroizing<String>> {
+    let mut lines = data.columns.map(columns_line).unwrap_or_default();
+    if !data.complete.is_empty() {
+        lines += &format!("{COMPLETE_LINE}{}\n", serde_json::json!(data.complete));
+    }
+    if !data.shapes.is_empty() {
+        lines += &format!("{SHAPES_LINE}{}\n", serde_json::Value::from_iter(data.shapes.to_vec()));
+    }
+    if lines.is_empty() {
+        return Ok(text);
     }
     let text = Zeroizing::new([text.trim_end_matches('\n'), "\n", &lines].concat());
     if text.encode_utf16().count() > MAX_SECRET_UTF16_UNITS {
         return Err(usage!(
             "nothing was provided, because a grant has no room for the names of {} columns. Provide the table \
              without sharing its columns, or split it",
-            columns.len()
+            data.columns.map_or(1, <[_]>::len)
         ));
     }
     Ok(text)
@@ -282,10 +288,7 @@ impl ChosenServices {
             );
         }
         let text = with_input.unwrap_or(text);
-        let text = match data.columns {
-            Some(columns) => with_columns(&text, columns, data.complete)?,
-            None => text,
-        };
+        let text = with_columns(text, &data)?;
         let text = match data.exclusions {
             Some(exclusions) => with_exclusions(&text, exclusions)?,
             None => text,

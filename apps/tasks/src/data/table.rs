@@ -4,11 +4,15 @@ mod notes;
 mod publication;
 mod suggestion;
 
-use std::io::{self, Write};
+use std::{
+    fs::File,
+    io::{Seek as _, Write},
+};
 
+use crypto::age::{Decryptor, Encryptor, Identity};
 use tabular::{
-    ConversionSummary, FileError, Misfits, Source, Table, convert, convert_again, convert_leaving_out,
-    typed::QuestionKind,
+    ConversionSummary, FileError, KeyShape, Misfits, Source, Table, convert, convert_leaving_out,
+    typed::{ColumnChoice, KnownShapes, QuestionKind},
 };
 
 use super::{
@@ -16,7 +20,7 @@ use super::{
     copy::{IoLocation, Progress},
 };
 use crate::{
-    error::{Result, TaskError},
+    error::{Result, TaskError, argument},
     hint::Hint,
     new_file::InterruptibleWork,
     note,
@@ -32,44 +36,53 @@ pub use suggestion::{
 pub struct CheckedTable {
     description: Table,
     original: Original,
+    /// The converted rows in a file without a name, and its key, which only this process has.
+    rows: (File, Identity),
     /// What the conversion does to the rows.
     pub report: ConversionSummary,
     /// Whether to encrypt the file for the current key where that is possible, so that queries continue until the owner has
     /// delivered the file.
     pub keeps_key: bool,
+    /// Whether the current grant states the shape of this file's IDs.
+    pub(super) keeps_shape: bool,
     /// Whether the owner also consents to queries again.
     pub gives_consent: bool,
 }
 
-/// What the owner accepts in a file that does not fit its description.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tolerance {
-    Nothing,
-    /// Invalid values are omitted, and any number of values can be capped.
-    Misfits,
-    /// The owner has also seen the file's questions, and keeps the values as the description reads them.
-    Doubts,
-}
-
-impl Tolerance {
-    /// Fails if a question is still open.
-    fn check(self, report: ConversionSummary) -> Result<ConversionSummary, FileError> {
-        let mut open = Misfits::default();
-        open.questions.clone_from(&report.questions);
-        open.questions.retain(|question| self == Self::Nothing || question.kind != QuestionKind::Range);
-        if self == Self::Doubts || open.questions.is_empty() { Ok(report) } else { Err(FileError::Misfits(open)) }
-    }
-}
-
 impl CheckedTable {
-    /// Converts the rows without storing them. The inner error is a problem that the owner can settle.
-    pub async fn new(description: Table, original: Original, tolerance: Tolerance) -> Result<Result<Self, FileError>> {
+    /// Converts the rows, and compares their IDs with the `known` ones. If it `leaves_out`, invalid values are omitted
+    /// and any number of values can be capped. The inner error is a problem that the owner can settle.
+    pub async fn new(
+        description: Table,
+        original: Original,
+        known: KnownShapes,
+        leaves_out: bool,
+    ) -> Result<Result<Self, FileError>> {
         InterruptibleWork::run(move |work| {
-            let source = original.open();
-            let leaves_out = tolerance != Tolerance::Nothing;
-            let report = source.and_then(|source| write(&description, leaves_out, source, io::sink(), work));
-            let report = report.and_then(|report| tolerance.check(report));
-            Ok(report.map(|report| Self { description, original, report, keeps_key: false, gives_consent: false }))
+            let key = Identity::generate()?;
+            let place = temporary_place();
+            let unwritable = place.error_mapper();
+            let file = tempfile::tempfile().map_err(&unwritable)?;
+            let mut output = Encryptor::new(&[key.recipient()], file).map_err(|why| unwritable(why.into()))?;
+            let write = |source: Source<'_>| match leaves_out {
+                true => convert_leaving_out(&description, source, &mut output),
+                false => convert(&description, source, &mut output),
+            };
+            let mut report = match original.open().and_then(|source| with_progress(source, work, write)) {
+                Ok(report) => report,
+                Err(FileError::Write(why)) => return Err(unwritable(why)),
+                Err(why) => return Ok(Err(why)),
+            };
+            description.compare_shape(&known, &mut report);
+            let mut open = Misfits::default();
+            open.questions.clone_from(&report.questions);
+            open.questions.retain(|question| !leaves_out || question.kind != QuestionKind::Range);
+            if !open.questions.is_empty() {
+                return Ok(Err(FileError::Misfits(open)));
+            }
+            let rows = (output.finish().map_err(&unwritable)?, key);
+            let keeps_shape = description.shared_shape(&report) == known.previous.as_ref();
+            Ok(Ok(Self { description, original, rows, report, keeps_key: false, keeps_shape, gives_consent: false }))
         })
         .await
     }
@@ -78,36 +91,37 @@ impl CheckedTable {
         &self.description
     }
 
+    /// Returns the shape of the IDs, if the parties will see one.
+    pub fn shared_shape(&self) -> Option<&KeyShape> {
+        self.description.shared_shape(&self.report)
+    }
+
     pub(super) fn original(&self) -> &Original {
         &self.original
     }
 
-    /// Converts the rows, which must still be those whose report the owner has seen.
-    pub(super) fn write(&self, (output, to): (impl Write, &IoLocation), work: &InterruptibleWork) -> Result {
-        let from = self.original.place();
-        let convert = |source: Source<'_>| convert_again(&self.description, source, output, &self.report);
-        let is_same = self.original.open().and_then(|source| with_progress(source, work, convert));
-        if is_same.map_err(|why| to_cli_error(why, &from, to))? {
-            return Ok(());
-        }
-        Err(TaskError::Conflict(format!(
-            "{from} changed while it was being read, so nothing was provided. Try again once it is complete"
-        )))
+    /// Writes the rows whose report the owner has seen.
+    pub(super) fn write(self, (mut output, to): (impl Write, &IoLocation), work: &InterruptibleWork) -> Result {
+        let from = temporary_place();
+        let (mut file, key) = self.rows;
+        file.rewind().map_err(from.error_mapper())?;
+        let mut rows = Decryptor::new(&[key], file).map_err(|why| from.error_mapper()(why.into()))?;
+        Progress::new(None, work).copy((&mut rows, &from), (&mut output, to)).map(drop)
     }
 }
 
-/// Converts a table to the text format that clean rooms read.
-fn write(
-    description: &Table,
-    leaves_out: bool,
-    source: Source<'_>,
-    output: impl Write,
-    work: &InterruptibleWork,
-) -> Result<ConversionSummary, FileError> {
-    with_progress(source, work, |source| match leaves_out {
-        true => convert_leaving_out(description, source, output),
-        false => convert(description, source, output),
-    })
+fn temporary_place() -> IoLocation {
+    IoLocation::File(std::env::temp_dir())
+}
+
+/// Applies an owner's choice to a description, and returns whether that has the column.
+pub fn apply_choice(description: &mut Table, column: &str, choice: &ColumnChoice) -> Result<bool> {
+    let outcome = description.apply(column, choice);
+    if outcome == Some(false) {
+        return Err(argument!("the choice {choice} does not suit the column {column:?}"));
+    }
+    description.check().map_err(|why| argument!("the choice {choice} for the column {column:?}: {why}"))?;
+    Ok(outcome.is_some())
 }
 
 /// Passes `read` a source that reports its progress, and that fails once the command is interrupted.

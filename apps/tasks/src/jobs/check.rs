@@ -11,15 +11,16 @@ use client::{ClientError, Service};
 use protocol::jobs::{JobEnvironment, ScriptKind};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
+use tabular::KeyShape;
 use text_diff::one_line;
 
 use crate::{
+    data::key_shapes::REMEDY,
     error::{Result, TaskError, bail, usage},
     jobs::{
         EnvironmentChoice, InputColumns, JobOptions, JobRefusal, Lock, PreparedJob, Script,
         runner::{self, JOB_RUNNER},
     },
-    parameters::ParameterText,
     python::{
         KillOnDrop, POLL_INTERVAL, PythonWorkload,
         analyst::{self, blocking},
@@ -29,6 +30,7 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_PROBLEMS_SHOWN: usize = 20;
+const INVALID_SQL: &str = "InvalidSql";
 
 /// The output of `python3 -m cgs_jobs check`.
 #[derive(Deserialize)]
@@ -37,6 +39,42 @@ struct CheckReport {
     /// What could not be checked against the inputs' columns.
     #[serde(default)]
     notes: Vec<String>,
+    /// The pairs of columns that the SQL requires to be equal, if both have a shape.
+    #[serde(default)]
+    joins: Vec<Join>,
+}
+
+#[derive(Deserialize)]
+struct Join {
+    file: String,
+    line: usize,
+    /// Each column's name with its table, and its shape.
+    keys: [(String, String); 2],
+}
+
+impl Join {
+    fn problem(self) -> Option<Problem> {
+        let [(left, left_shape), (right, right_shape)] = &self.keys;
+        let left_shape: KeyShape = left_shape.parse().ok()?;
+        let right_shape = right_shape.parse().ok()?;
+        let conflict = KeyShape::describe_conflict((left, &left_shape), (right, &right_shape));
+        (!left_shape.agrees(&right_shape)).then(|| Problem {
+            file: self.file,
+            line: Some(self.line),
+            code: INVALID_SQL.to_owned(),
+            message: format!("{conflict}. {REMEDY}. Otherwise, convert one key in the join"),
+        })
+    }
+}
+
+/// What binding has found. Each line names its place in the script.
+pub struct BindingFaults {
+    /// The reasons why a run would fail, or would match no rows.
+    pub faults: Vec<String>,
+    /// The SQL whose meaning differs between databases, which only a new proposal is refused for.
+    pub ambiguities: Vec<String>,
+    /// Whether every statement could be checked.
+    pub is_complete: bool,
 }
 
 #[derive(Deserialize)]
@@ -85,11 +123,18 @@ pub async fn prepare(
     Ok(prepared)
 }
 
-/// Returns a line for each fault that [`prepare`] would find when it binds this SQL.
-pub async fn binding_faults(script: &Script, bindings: &Bindings<'_>, reporter: &Reporter) -> Result<Vec<String>> {
+/// Returns what [`prepare`] would find when it binds this SQL.
+pub async fn binding_faults(script: &Script, bindings: &Bindings<'_>, reporter: &Reporter) -> Result<BindingFaults> {
     let report = check(script, None, Some(bindings), reporter).await?;
-    let faults = report.problems.iter().filter(|problem| problem.code == "InvalidSql");
-    Ok(faults.map(|problem| problem.describe(script)).collect())
+    let lines = |code: &str| {
+        let problems = report.problems.iter().filter(|problem| problem.code == code);
+        problems.map(|problem| problem.describe(script)).collect()
+    };
+    Ok(BindingFaults {
+        faults: lines(INVALID_SQL),
+        ambiguities: lines("AmbiguousSql"),
+        is_complete: report.notes.is_empty(),
+    })
 }
 
 async fn find_problems(
@@ -118,10 +163,9 @@ async fn find_problems(
         ));
     }
     let definition = &prepared.job.definition;
-    let examples = definition.parameters.iter();
     let bindings = prepared.columns.as_ref().map(|columns| Bindings {
         columns,
-        values: examples.map(|(name, range)| (name.clone(), range.default_value(false))).collect(),
+        values: definition.examples(),
         environment: definition.job.environment.as_ref(),
     });
     let report = check(script, modules, bindings.as_ref(), installer.unwrap_or(&Reporter::silent())).await?;
@@ -149,7 +193,9 @@ async fn check(
     }
     let directory = crate::new_file::temporary_directory("cgs-check-")?;
     let runner = JOB_RUNNER.write(python, directory.path())?;
-    ask(&runner, &[JOB_RUNNER.module, "check"], &project.into()).await
+    let mut report: CheckReport = ask(&runner, &[JOB_RUNNER.module, "check"], &project.into()).await?;
+    report.problems.extend(report.joins.drain(..).filter_map(Join::problem));
+    Ok(report)
 }
 
 /// Lists the modules of an author's own lock. The lock is installed for this purpose, unless it contains Spark.

@@ -3,16 +3,21 @@
 use std::fmt;
 
 use client::{ClientError, Names, Service};
-use protocol::jobs::{GrantedInput, Job, JobInput};
+use protocol::{
+    imported_tables::{DescribedInput, SharedColumn},
+    jobs::{GrantedInput, Job, JobInput},
+};
 use serde::Serialize;
 
 use super::{
+    binding::{Fit, grant_of},
     catalogue::Catalogue,
     definition::JobDefinition,
     facts::{input_name, join},
     script::Script,
     version::{JobVersion, VersionState},
 };
+use crate::reporter::Reporter;
 
 /// A version of a job that a new version of a data set would stop or resume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -23,6 +28,12 @@ pub struct AffectedJob {
     pub state: VersionState,
     pub runs_left: u64,
     pub reason: JobEffect,
+    /// Why the SQL does not fit the new columns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+    /// Whether the requester of a run can see that too.
+    #[serde(skip)]
+    is_refused: bool,
 }
 
 /// What the new version of a data set means for a job.
@@ -33,7 +44,7 @@ pub enum JobEffect {
     Pinned,
     /// The approval covers later versions, but only in the current format.
     OtherFormat,
-    /// The service would start the job, but its script was written for the current columns.
+    /// The script was written for the current columns, and does not fit the new ones or cannot be checked.
     OtherColumns,
     /// The job cannot read the data set now, for example after a change of format, but its approval covers the new version.
     Resumed,
@@ -48,7 +59,21 @@ pub struct NextGrant<'a> {
     pub format: &'a str,
     /// `None` if the file has yet to be encrypted, so that no job can be pinned to it.
     pub version: Option<&'a str>,
-    pub changes_columns: bool,
+    /// The columns of an imported table, if they change.
+    pub columns: Option<&'a NextColumns<'a>>,
+}
+
+/// The columns that an imported table is about to get.
+#[derive(derive_more::Debug)]
+pub struct NextColumns<'a> {
+    pub(crate) all: Vec<SharedColumn>,
+    /// The lower-case names of the columns that get another type or shape.
+    pub(crate) altered: Vec<String>,
+    /// Whether the current columns all stay as they are.
+    pub(crate) only_adds: bool,
+    pub(crate) is_shared: bool,
+    #[debug(skip)]
+    pub(crate) reporter: &'a Reporter,
 }
 
 /// Returns the versions with runs left that a grant would stop, and the approved ones that it would resume, unless its
@@ -62,29 +87,61 @@ pub async fn affected_by(service: &Service, contract: &str, next: NextGrant<'_>)
     if readers.is_empty() {
         return Ok(Vec::new());
     }
-    let Some(granted) = visible_grants(service, contract).await? else {
+    let Some(described) = visible_inputs(service, contract).await? else {
         return Ok(Vec::new());
     };
-    let affected = readers.iter().filter(|version| version.has_runs_ahead());
-    let affected = affected.filter_map(|version| {
+    let granted: Vec<GrantedInput> = described.iter().map(|described| described.input.clone()).collect();
+    let mut affected = Vec::new();
+    for version in readers.iter().filter(|version| version.has_runs_ahead()) {
         let mut inputs = version.definition.job.inputs.values().filter(is_replaced);
         // Another owner can end its own pause at any time.
         let is_allowed = version.state == VersionState::Approved && version.paused_by.iter().all(|id| id != next.owner);
         let is_real = |effect: &JobEffect| is_allowed || *effect != JobEffect::Resumed;
-        Some(AffectedJob {
+        let Some(reason) = inputs.find_map(|input| JobEffect::of(input, &granted, next)).filter(is_real) else {
+            continue;
+        };
+        let mut fault = None;
+        if let Some(columns) = next.columns.filter(|_| reason == JobEffect::OtherColumns) {
+            let columns_of = |input: &JobInput| match is_replaced(&input) {
+                true => Some(columns.all.clone()),
+                false => grant_of(input, &described)?.columns.clone(),
+            };
+            let fit = match version.state {
+                VersionState::Approved => {
+                    version.definition.fit(version.definition.examples(), columns_of, columns.reporter).await
+                }
+                // Binding evaluates parts of the SQL, which this owner has not read yet.
+                _ => Fit::Unknown,
+            };
+            let script = version.definition.script.to_lowercase();
+            fault = match fit {
+                Fit::Broken(fault) => Some(fault),
+                // SQL that still binds can have another meaning, such as the maximum of text.
+                Fit::Fits if columns.altered.iter().any(|name| script.contains(name)) => None,
+                Fit::Unknown if !columns.only_adds => None,
+                Fit::Fits | Fit::Unknown => continue,
+            };
+        }
+        affected.push(AffectedJob {
             name: version.name.clone(),
             version: version.number,
             state: version.state,
             runs_left: version.runs_left(),
-            reason: inputs.find_map(|input| JobEffect::of(input, &granted, next)).filter(is_real)?,
-        })
-    });
-    Ok(affected.collect())
+            reason,
+            is_refused: fault.is_some() && next.columns.is_some_and(|columns| columns.is_shared),
+            fault,
+        });
+    }
+    Ok(affected)
 }
 
 /// Returns a contract's grants, or `None` if the viewer is not allowed to list them.
 pub async fn visible_grants(service: &Service, contract: &str) -> client::Result<Option<Vec<GrantedInput>>> {
-    match service.granted_inputs(contract).await {
+    Ok(visible_inputs(service, contract).await?.map(|all| all.into_iter().map(|described| described.input).collect()))
+}
+
+pub(super) async fn visible_inputs(service: &Service, contract: &str) -> client::Result<Option<Vec<DescribedInput>>> {
+    match service.described_inputs(contract).await {
         Err(ClientError::Refused { status: 403..=405, .. }) => Ok(None),
         granted => granted.map(Some),
     }
@@ -146,7 +203,7 @@ impl JobEffect {
             (input.format != next.format).then_some(Self::OtherFormat)
         };
         match is_readable(input, granted) {
-            true => obstacle.or(next.changes_columns.then_some(Self::OtherColumns)),
+            true => obstacle.or(next.columns.map(|_| Self::OtherColumns)),
             false => obstacle.is_none().then_some(Self::Resumed),
         }
     }
@@ -167,6 +224,10 @@ impl fmt::Display for AffectedJob {
         let reason = match self.reason {
             JobEffect::Pinned => "stops until it is approved again, because its approval does not cover later versions",
             JobEffect::OtherFormat => "stops until it is approved again, because it reads only the previous format",
+            JobEffect::OtherColumns if self.is_refused => "stops, because it does not fit the new columns",
+            JobEffect::OtherColumns if self.fault.is_some() => {
+                "does not fit the new columns. Its author cannot see them, so tell it not to request a run"
+            }
             JobEffect::OtherColumns => {
                 "stays approved and will read the new version, but was written for the previous columns. It can fail or \
                  give wrong results, so tell its author"
@@ -176,7 +237,8 @@ impl fmt::Display for AffectedJob {
                  the job"
             }
         };
-        write!(f, "{} (version {}, {progress}) {reason}", self.name, self.version)
+        write!(f, "{} (version {}, {progress}) {reason}", self.name, self.version)?;
+        self.fault.iter().try_for_each(|fault| write!(f, ". {fault}"))
     }
 }
 
@@ -186,8 +248,7 @@ mod tests {
 
     use super::*;
 
-    const NEXT: NextGrant<'static> =
-        NextGrant { owner: "a", data: "d", format: "csv", version: None, changes_columns: false };
+    const NEXT: NextGrant<'static> = NextGrant { owner: "a", data: "d", format: "csv", version: None, columns: None };
 
     fn granted() -> Vec<GrantedInput> {
         from_value(json!([{"owner": "a", "data": "d", "format": "csv", "version": "1"}])).unwrap()
@@ -212,7 +273,14 @@ mod tests {
             assert_eq!(is_readable(&input, &[grant("2").unwrap()]), expected.is_none());
             assert!(is_readable(&input, &[grant("1").unwrap()]) && !is_readable(&input, &[]));
         }
-        let other_columns = NextGrant { changes_columns: true, ..NEXT };
+        let columns = NextColumns {
+            all: Vec::new(),
+            altered: Vec::new(),
+            only_adds: false,
+            is_shared: true,
+            reporter: &Reporter::silent(),
+        };
+        let other_columns = NextGrant { columns: Some(&columns), ..NEXT };
         assert_eq!(JobEffect::of(&input(true), &granted(), other_columns), Some(JobEffect::OtherColumns));
     }
 

@@ -134,7 +134,8 @@ impl JobVersion {
     /// Without a `run_id`, a random one is chosen.
     ///
     /// # Errors
-    /// 400 `InvalidJob`, 403 `ParameterNotApproved`, or a failed request to the service, which refuses a version that
+    /// 400 `InvalidJob`, 403 `ParameterNotApproved`, 409 `InputReplaced` if the SQL no longer fits an input, or a
+    /// failed request to the service, which refuses a version that
     /// is not approved or has no runs left.
     pub async fn run(
         &self,
@@ -147,6 +148,7 @@ impl JobVersion {
         }
         let values = self.definition.check_values(values);
         let values = values.map_err(|why| refusal(403, "ParameterNotApproved", &why))?;
+        self.definition.check_fit(&self.contract, &values, service).await?;
         let id = match run_id {
             Some(id) => id.to_owned(),
             None => format!("{}-{}", self.name, hex::encode(crypto::random_bytes::<4>()?)),

@@ -8,6 +8,7 @@ use super::{
     tables::{AvailableTables, DescribedTable, pins},
 };
 use crate::{
+    data::key_shapes::REMEDY,
     jobs::join,
     queries::answers::{Language, QueryText},
 };
@@ -83,6 +84,9 @@ fn check_used(tables: &AvailableTables, used: &[&DescribedTable]) -> Result<(), 
              of a table.",
             table_names(&all)
         ));
+    }
+    if let Some(conflict) = tables.shapes.conflict(used.iter().copied()) {
+        return Err(format!("The tables cannot be joined, because {conflict}. {REMEDY}."));
     }
     match used.iter().find(|table| !tables.rho_budgets.contains(&table.table.budget)) {
         None => Ok(()),

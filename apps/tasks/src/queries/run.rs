@@ -10,7 +10,9 @@ use strict_input::amount::Amount;
 
 use crate::{
     batches::fetch_all,
+    data::key_shapes::{REMEDY, SharedShapes},
     data::tables::{self, PublishedTable, data_name, is_withdrawn},
+    queries::DescribedTable,
     queries::{
         QueryDefinition,
         answers::{QueryText, tables_of_query},
@@ -36,6 +38,8 @@ pub struct RunPlan {
     pub refreshed: Vec<String>,
     /// The changes to the tables' descriptions that stop the query.
     changes: Vec<String>,
+    /// Why the tables' IDs would not match.
+    conflict: Option<String>,
 }
 
 /// What an answer costs in one budget.
@@ -70,13 +74,18 @@ impl RunPlan {
                 unused_id(&derive_id(document, &values), is_used).await?
             }
         };
-        let (earlier, stored) =
-            tokio::try_join!(service.last_identical_run(contract, document, &values), service.user_document(document))?;
+        let (earlier, stored, shapes) = tokio::try_join!(
+            service.last_identical_run(contract, document, &values),
+            service.user_document(document),
+            SharedShapes::read(service, contract)
+        )?;
         let earlier = earlier.filter(|earlier| earlier.id != id);
         let (mut refreshed, mut changes) = (Vec::new(), Vec::new());
+        let mut conflict = None;
         if let Some(analysis) = QueryDefinition::from_document(&stored.data) {
             let tables = Box::pin(read_tables(service, contract, &analysis, &values)).await?;
             changes = Box::pin(outdated::changes(&analysis, &tables, &values)).await;
+            conflict = shapes.conflict(&Vec::from_iter(tables.iter().map(DescribedTable::from)));
             if let Some(earlier) = &earlier {
                 refreshed = Box::pin(refreshed_since(service, contract, earlier, &tables)).await?;
             }
@@ -89,16 +98,18 @@ impl RunPlan {
             earlier,
             refreshed,
             changes,
+            conflict,
         })
     }
 
-    /// Refuses a query that a clean room would fail as outdated.
+    /// Refuses a query that a clean room would fail as outdated, or in which no IDs would match.
     pub fn check_current(&self) -> client::Result<()> {
-        if self.changes.is_empty() {
-            return Ok(());
-        }
         let changes = crate::format_list(&self.changes);
-        let message = format!("The query no longer fits its tables, because {changes}. Propose it again.");
+        let message = match &self.conflict {
+            Some(conflict) => format!("The query's tables cannot be joined, because {conflict}. {REMEDY}."),
+            None if changes.is_empty() => return Ok(()),
+            None => format!("The query no longer fits its tables, because {changes}. Propose it again."),
+        };
         Err(ClientError::Refused { status: 409, code: "QueryOutdated".into(), message })
     }
 

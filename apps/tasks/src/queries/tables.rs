@@ -7,7 +7,10 @@ use protocol::terms::BudgetUnit;
 use tabular::Table;
 
 use crate::{
-    data::tables::{PublishedTable, TableState, TableVersion, read_terms},
+    data::{
+        key_shapes::SharedShapes,
+        tables::{PublishedTable, TableState, TableVersion, read_terms},
+    },
     queries::privacy,
 };
 
@@ -35,6 +38,7 @@ pub struct AvailableTables {
     pub all: Vec<DescribedTable>,
     /// Names of the contract's budgets that are measured in rho.
     pub rho_budgets: BTreeSet<String>,
+    pub shapes: SharedShapes,
 }
 
 impl From<&PublishedTable> for DescribedTable {
@@ -74,9 +78,10 @@ impl AvailableTables {
 
     /// Like [`Self::read`], for a caller that has already fetched the descriptions.
     pub async fn new(service: &Service, contract: &str, all: Vec<DescribedTable>) -> client::Result<Self> {
-        let mut budgets = crate::if_found(service.budgets(contract).await)?.unwrap_or_default();
+        let (budgets, shapes) = tokio::join!(service.budgets(contract), SharedShapes::read(service, contract));
+        let mut budgets = crate::if_found(budgets)?.unwrap_or_default();
         budgets.retain(|budget| privacy::unit_of(budget) == Some(BudgetUnit::Rho));
-        Ok(Self { all, rho_budgets: budgets.into_iter().map(|budget| budget.name).collect() })
+        Ok(Self { all, rho_budgets: budgets.into_iter().map(|budget| budget.name).collect(), shapes: shapes? })
     }
 
     pub fn find(&self, name: &str) -> Option<&DescribedTable> {

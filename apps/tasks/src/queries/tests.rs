@@ -33,6 +33,7 @@ fn tables() -> AvailableTables {
     AvailableTables {
         all: [("claims", 2), ("patients", 1), ("old", 1)].map(describe).into(),
         rho_budgets: ["claims".into(), "patients".into()].into(),
+        shapes: crate::data::key_shapes::SharedShapes::default(),
     }
 }
 

@@ -8,7 +8,7 @@ use super::QueryDefinition;
 use crate::{
     batches::fetch_all,
     data::tables::find_document,
-    error::{Result, argument},
+    error::{Result, TaskError, argument},
 };
 
 /// The number of IDs that fit into one request.
@@ -81,7 +81,15 @@ pub(super) async fn later_numbers(service: &Service, contract: &str, name: &str)
     Ok(numbers)
 }
 
-pub(super) fn is_approved(document: &UserDocument, contract: &str) -> bool {
+/// Returns the error for a name that is both a query's name and another query's whole ID.
+pub fn ambiguous_name(contract: &str, name: &str) -> TaskError {
+    argument!(
+        "{name} is ambiguous, because two queries have the IDs {name} and {contract}.{name}. To select the latter, pass its ID"
+    )
+}
+
+/// Returns whether a document is an approved query of the contract.
+pub fn is_approved(document: &UserDocument, contract: &str) -> bool {
     document.state == ContractState::Accepted
         && document.contract_id == contract
         && QueryDefinition::from_document(&document.data).is_some()

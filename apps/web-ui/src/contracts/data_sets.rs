@@ -53,10 +53,10 @@ mod tests {
             kind: DataKind::File { format: "<u>".into() },
             size: None,
             granted_at: None,
-            columns: Some(vec![SharedColumn { name: "<u>".into(), kind: "<u>".into() }]),
+            columns: Some(vec![SharedColumn { name: "<u>".into(), kind: "<u>".into(), shape: Some("<u>".into()) }]),
         };
         let section = DataSetsSection { contract: "study", all: &[data], names: &Names::default() };
         let html = section.render().unwrap();
-        assert_eq!((html.matches("<u>").count(), html.matches("&#60;u&#62;").count()), (0, 5));
+        assert_eq!((html.matches("<u>").count(), html.matches("&#60;u&#62;").count()), (0, 6));
     }
 }

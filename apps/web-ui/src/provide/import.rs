@@ -60,10 +60,8 @@ impl ImportFields {
     /// `form` is empty for a new form. The answers to questions become lines of `columns`.
     fn new(form: &[(String, String)], file: &PendingUpload) -> Self {
         let text = |name: &str| value_of(form, name).unwrap_or_default().trim().to_owned();
-        let choices = form.iter().filter(|(name, _)| name == "columns" || name == "answer");
-        let lines = choices.flat_map(|(_, text)| text.lines()).filter(|line| !line.is_empty()).join("\n");
         Self {
-            columns: lines,
+            columns: crate::tables::answers::lines(form),
             header: text("header"),
             // A sheet's name can end with a space.
             sheet: value_of(form, "sheet").unwrap_or_default().to_owned(),
@@ -228,7 +226,10 @@ impl<'a> ImportDraft<'a> {
                 let hints = table.plan.report().settings().into_iter().filter_map(locate).collect();
                 let changes = table.plan.changes().to_vec();
                 let content = Content::Imported(Box::new(table));
-                let affected = self.current.affected_jobs(&content, self.visit.service()).await?;
+                let affected = self
+                    .current
+                    .affected_jobs(&content, self.visit.service(), &self.visit.site.notices.reporter())
+                    .await?;
                 self.findings = Some(Findings {
                     seen: seen(&(&report, &changes, &self.current.complete, &affected, self.host.digest())),
                     report,

@@ -10,7 +10,7 @@ use axum::{
     response::{Html, IntoResponse as _},
 };
 use protocol::terms::Budget;
-use tabular::{ConversionSummary, Guess, Table, convert_leaving_out};
+use tabular::{ConversionSummary, Guess, KeyShape, Table, convert_leaving_out};
 use tasks::data::{
     provide::{Destination, KnownExclusions},
     table::{self, Publication},
@@ -22,7 +22,7 @@ use super::{
     fields::{ColumnFieldKind, TableFields},
     new_table_url,
     problem::Problem,
-    sign::{NewVersion, check_file},
+    sign::{NewVersion, check_file, known_shapes},
     structure::infer_structure,
     summary, table_url,
 };
@@ -106,6 +106,8 @@ pub(super) struct DescriptionPreview {
     /// Warnings about the form's settings.
     pub(super) doubts: Vec<String>,
     pub(super) report: ConversionSummary,
+    /// The shape of the IDs that the parties will see, and the choice that prevents this.
+    pub(super) shape: Option<(KeyShape, String)>,
 }
 
 impl DescriptionPreview {
@@ -114,6 +116,9 @@ impl DescriptionPreview {
         Self {
             people: summary::people(table),
             columns: summary::columns(table),
+            shape: table
+                .shared_shape(&report)
+                .map(|shape| (shape.clone(), format!("{}=no-shape", table.person.header()))),
             seen,
             doubts,
             report,
@@ -144,22 +149,25 @@ pub(super) async fn upload(
 }
 
 /// Does a dry run of converting the file with the given description, and returns the import report or the reason
-/// for failure. The last result is cached.
+/// for failure. The last conversion is cached.
 pub(super) async fn dry_run_conversion(
+    visit: &PageContext,
     file: &Arc<PendingUpload>,
     table: &Table,
 ) -> Result<Result<ConversionSummary, String>> {
-    let key = (table.file_schema(), table.row_limit());
-    let known = file.report.lock().clone();
-    if let Some((_, report)) = known.filter(|(known, _)| *known == key) {
-        return Ok(Ok(report));
-    }
-    let (source, table) = (Arc::clone(file), table.clone());
-    let converted = spawn_blocking(move || convert_leaving_out(&table, source.table_source()?, io::sink())).await;
+    let key = Table { data: String::new(), ..table.clone() };
+    let cached = file.report.lock().clone().filter(|(known, _)| *known == key);
+    let (source, described) = (Arc::clone(file), table.clone());
+    let convert = move || match cached {
+        Some((_, report)) => Ok(report),
+        None => convert_leaving_out(&described, source.table_source()?, io::sink()),
+    };
+    let (converted, known) = tokio::join!(spawn_blocking(convert), known_shapes(visit, file, table));
     match converted.map_err(|why| disk_refusal(&io::Error::other(why)))? {
-        Ok(converted) => {
-            *file.report.lock() = Some((key, converted.clone()));
-            Ok(Ok(converted))
+        Ok(mut report) => {
+            *file.report.lock() = Some((key, report.clone()));
+            table.compare_shape(&known?, &mut report);
+            Ok(Ok(report))
         }
         Err(why) => Ok(Err(Problem::from_file_error(why, &file.name)?.text)),
     }
@@ -239,7 +247,7 @@ impl<'a> DescriptionDraft<'a> {
     async fn page(&self, problem: Option<Problem>) -> Result {
         let described = match self.table() {
             Ok(table) => {
-                let report = dry_run_conversion(&self.file, &table).await?;
+                let report = dry_run_conversion(self.visit, &self.file, &table).await?;
                 let inherited = table::inherited_note(self.contract, &self.fields.name, self.visit.service()).await?;
                 let mut doubts = self.fields.doubts();
                 doubts.extend(inherited.map(|note| format!("{note} on the contract's Data tab.")));
@@ -400,7 +408,7 @@ pub(super) async fn sign_for(
     if own_grant(visit.service(), &contract, &name).await?.has_key_service {
         return again(KEY_IS_IN_KEY_SERVICE.into()).await;
     }
-    let checked = match check_file(table, &described.file, value_of(&form, LEAVE_OUT).is_some()).await? {
+    let checked = match check_file(&visit, table, &described.file, value_of(&form, LEAVE_OUT).is_some()).await? {
         Ok(checked) => checked,
         Err(problem) => return described.page(Some(problem)).await,
     };

@@ -14,6 +14,7 @@ pub(super) use self::{
     column::{ColumnFieldKind, ColumnFields},
     key::{FileFields, KeyFields},
 };
+use super::answers;
 use crate::form::value_of;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub(super) struct TableFields {
     /// The sheet to record in the description.
     sheet: Option<String>,
     pub(super) columns: Vec<ColumnFields>,
+    /// See [`answers::lines`].
+    pub(super) answers: String,
 }
 
 impl TableFields {
@@ -63,6 +66,7 @@ impl TableFields {
             file: FileFields::new(guess),
             key: KeyFields::new(guess),
             sheet: guess.sheet.clone(),
+            answers: String::new(),
             columns,
         }
     }
@@ -98,6 +102,7 @@ impl TableFields {
             return;
         }
         self.key.fill(text);
+        self.answers = answers::lines(form);
         take(&mut self.rows, "rows");
         for (number, column) in self.columns.iter_mut().enumerate() {
             column.fill(|field| text(&format!("{field}-{number}")));
@@ -180,7 +185,7 @@ impl TableFields {
             None => Rows::Several(None),
         };
         let name = person.checked_name()?;
-        let table = Table {
+        let mut table = Table {
             data: format!("{owner}/{}", self.name),
             budget: self.budget.clone(),
             person: Person {
@@ -197,6 +202,7 @@ impl TableFields {
             answers: std::collections::BTreeMap::new(),
         };
         table.check().map_err(|why| format!("{why}."))?;
+        answers::apply(&self.answers, &mut table)?;
         Ok(table)
     }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tabular::{FileError, HiddenCells, Misfit, Misfits, Reason, Setting};
+use tabular::{FileError, HiddenCells, Misfit, Reason, Setting};
 
 use crate::uploads::disk_refusal;
 use crate::{
@@ -17,6 +17,8 @@ pub(super) struct Problem {
     pub(super) misfits: Vec<Misfit>,
     /// What the description would do to the values, where that could make a figure wrong.
     pub(super) excessive: Vec<String>,
+    /// The questions that the owner must answer.
+    pub(super) questions: Vec<String>,
 }
 
 /// A group of values in one column that fail to match the description for the same reason.
@@ -26,14 +28,13 @@ pub(super) struct MisfitGroup<'a> {
     pub(super) reason: String,
 }
 
-fn changes(misfits: &Misfits) -> Vec<String> {
-    let questions = misfits.questions.iter().map(tasks::data::import::describe_question);
-    misfits.excessive.iter().map(ToString::to_string).chain(questions).collect()
-}
-
 impl Problem {
     pub(super) fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), misfits: Vec::new(), excessive: Vec::new() }
+        Self { text: text.into(), misfits: Vec::new(), excessive: Vec::new(), questions: Vec::new() }
+    }
+
+    pub(super) fn has_only_questions(&self) -> bool {
+        !self.questions.is_empty() && self.confirmation().is_none()
     }
 
     /// Returns the label of the checkbox with which the owner can accept the file anyway, if that is possible.
@@ -56,28 +57,21 @@ impl Problem {
     /// Fails on disk I/O errors, which the user cannot fix in the form.
     pub(super) fn from_file_error(why: FileError, file: &str) -> Result<Self, Refusal> {
         match why {
-            FileError::Misfits(misfits) if misfits.total == 0 && misfits.excessive.is_empty() => Ok(Self {
-                excessive: changes(&misfits),
-                ..Self::new(format!(
-                    "Some values in {file} could make figures wrong. Correct the file or the description."
-                ))
+            FileError::Misfits(misfits) => Ok(Self {
+                text: match misfits.total {
+                    0 if misfits.excessive.is_empty() => {
+                        format!("Some values in {file} could make figures wrong. Answer the questions about them.")
+                    }
+                    0 => format!(
+                        "More values in {file} fall outside the description than outliers or rare values would explain."
+                    ),
+                    1 => format!("The description does not match 1 value in {file}."),
+                    total => format!("The description does not match {} values in {file}.", count(total)),
+                },
+                excessive: misfits.excessive.iter().map(ToString::to_string).collect(),
+                questions: misfits.questions.iter().map(tasks::data::import::describe_question).collect(),
+                misfits: misfits.first,
             }),
-            FileError::Misfits(misfits) if misfits.total == 0 => Ok(Self {
-                excessive: changes(&misfits),
-                ..Self::new(format!(
-                    "More values in {file} fall outside the description than outliers or rare values would explain."
-                ))
-            }),
-            FileError::Misfits(misfits) => {
-                let total = count(misfits.total);
-                let excessive = changes(&misfits);
-                let values = if total == "1" { "value" } else { "values" };
-                Ok(Self {
-                    text: format!("The description does not match {total} {values} in {file}."),
-                    misfits: misfits.first,
-                    excessive,
-                })
-            }
             FileError::MissingColumn { missing, .. } => Ok(Self::new(format!(
                 "The column {missing:?} is missing from {file}. The file must contain every column in the \
                  description, unless you remove the column under “Widen the description”."

@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use agent::Failure;
 use client::Precondition;
-use tabular::Table;
+use tabular::{Table, typed::KnownShapes};
 use tasks::{
     data::{
+        key_shapes::SharedShapes,
         provide::{self, Content, Destination, KnownExclusions, RecordedData, Request},
         services::KeyChoices,
         table::CheckedTable,
+        tables::data_name,
     },
     error::{TaskError, usage},
 };
@@ -115,15 +117,21 @@ pub(super) async fn recall_encoding(
     Ok(())
 }
 
+/// Returns what the IDs in an uploaded file are compared with.
+pub(super) async fn known_shapes(visit: &PageContext, file: &PendingUpload, table: &Table) -> Result<KnownShapes> {
+    let shared = SharedShapes::read(visit.service(), &file.contract).await?;
+    Ok(shared.for_people(visit.session.member_id().unwrap_or_default(), data_name(table)))
+}
+
 /// Checks the rows of a file against a description.
 pub(super) async fn check_file(
+    visit: &PageContext,
     table: Table,
     file: &Arc<PendingUpload>,
     leaves_out: bool,
 ) -> Result<Result<CheckedTable, Problem>> {
-    let tolerance =
-        if leaves_out { tasks::data::table::Tolerance::Doubts } else { tasks::data::table::Tolerance::Nothing };
-    let checked = CheckedTable::new(table, file.original(), tolerance).await;
+    let known = known_shapes(visit, file, &table).await?;
+    let checked = CheckedTable::new(table, file.original(), known, leaves_out).await;
     match checked.map_err(failed)? {
         Ok(table) => Ok(Ok(table)),
         Err(why) => Problem::from_file_error(why, &file.name).map(Err),

@@ -25,6 +25,7 @@ use super::{
     problem::Problem,
     sign::{NewVersion, check_file, recall_encoding, recall_hidden},
     table_url,
+    wider::form_url,
 };
 use crate::{
     context::PageContext,
@@ -32,6 +33,7 @@ use crate::{
     form::Form,
     host_permission::HostPermission,
     owner::{AgentOwner, failed},
+    page::redirect_to,
     provide::after_removal,
     state::Site,
     uploads::{PendingUpload, PendingUploads},
@@ -95,8 +97,11 @@ async fn use_file(
     recall_hidden(visit, file, name).await?;
     recall_encoding(visit, file, name, &found.0.table).await.inspect_err(|_| files.remove(&file.id))?;
     let changing = files.changing.lock().await;
-    let mut table = match check_file(found.0.table.clone(), file, file.fields.leaves_out).await? {
+    let mut table = match check_file(visit, found.0.table.clone(), file, file.fields.leaves_out).await? {
         Ok(table) => table,
+        Err(problem) if problem.has_only_questions() && found.0.state.has_consent() => {
+            return Ok(redirect_to(&form_url(contract, name, &file.id)));
+        }
         Err(problem) => return reject(problem).await,
     };
     let destination = delivery::for_table(visit, contract, name).await?;

@@ -88,7 +88,7 @@ fn upload_label(name: &str) -> String {
     format!("{name}/wider")
 }
 
-fn form_url(contract: &str, name: &str, file: &str) -> String {
+pub(super) fn form_url(contract: &str, name: &str, file: &str) -> String {
     format!("{}/wider/{}", table_url(contract, name), segment(file))
 }
 
@@ -142,9 +142,12 @@ impl<'a> WiderDraft<'a> {
                 "Your key service holds the table's key. To keep the key there, widen it at the command line.",
             );
         }
-        let file = files.get(contract, Some(&upload_label(name)), file).map_err(back)?;
+        // A plain replacement comes here if it raises a question.
+        let file =
+            files.get(contract, Some(&upload_label(name)), file).or_else(|_| files.get(contract, Some(name), file));
+        let file = file.map_err(back)?;
         // The form shows the permission for trusted hosts as it is now, and must not override a later change.
-        let read_at = *file.first_read_at.get_or_init(|| found.1);
+        let read_at = *file.first_read_at.get_or_init(|| file.fields.read_at.unwrap_or(found.1));
         recall_hidden(visit, &file, name).await?;
         recall_encoding(visit, &file, name, &found.0.table).await.map_err(back)?;
         let proposed = propose_description(&file, &found.0.table).await.map_err(back)?;
@@ -176,7 +179,11 @@ impl<'a> WiderDraft<'a> {
         let described = match self.fields.table() {
             Ok(table) => {
                 stopped = Box::pin(stopped_by(self.visit.service(), self.contract, &self.fields.name, &table)).await?;
-                let report = dry_run_conversion(&self.file, &table).await?;
+                let report = dry_run_conversion(self.visit, &self.file, &table).await?.and_then(|report| {
+                    // The answer to a question changes the description.
+                    let changed = if report.questions.is_empty() { self.fields.check_changed(&table) } else { Ok(()) };
+                    changed.map(|()| report)
+                });
                 report.map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report))
             }
             Err(why) => Err(why),
@@ -250,10 +257,14 @@ pub(super) async fn sign(
     if let Err(why) = Publication::plan(contract, name, &table, false, visit.service()).await? {
         return again(why).await;
     }
-    let checked = match check_file(table, &draft.file, value_of(&form, LEAVE_OUT).is_some()).await? {
+    let changed = draft.fields.check_changed(&table);
+    let checked = match check_file(&visit, table, &draft.file, value_of(&form, LEAVE_OUT).is_some()).await? {
         Ok(checked) => checked,
         Err(problem) => return draft.page(Some(problem)).await,
     };
+    if let Err(why) = changed {
+        return again(why).await;
+    }
     let version = NewVersion {
         contract,
         name,

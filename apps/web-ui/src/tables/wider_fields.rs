@@ -3,6 +3,7 @@
 use tabular::{Column, Table};
 use tasks::data::table::widen_to;
 
+use super::answers;
 use crate::form::value_of;
 
 /// The form's fields, which start from the current description widened to what the new file suggests.
@@ -12,6 +13,8 @@ pub(super) struct WiderFields {
     pub(super) name: String,
     current: Table,
     pub(super) columns: Vec<WiderColumn>,
+    /// See [`answers::lines`].
+    pub(super) answers: String,
 }
 
 #[derive(Debug)]
@@ -84,13 +87,25 @@ impl WiderFields {
             let is_included = if is_new { field("add").is_some() } else { field("remove").is_none() };
             WiderColumn { offers, is_included, name, is_new, column, values }
         });
-        Self { name: name.to_owned(), columns: columns.collect(), current: current.clone() }
+        Self {
+            name: name.to_owned(),
+            columns: columns.collect(),
+            current: current.clone(),
+            answers: answers::lines(form),
+        }
+    }
+
+    /// Refuses a description that is the current one.
+    pub(super) fn check_changed(&self, table: &Table) -> Result<(), String> {
+        let why = "The description has not changed. Add a value, extend a range, or add or remove a column. To keep the \
+                   description, replace the file on the table's page instead.";
+        if *table == self.current { Err(why.into()) } else { Ok(()) }
     }
 
     /// Returns the description that the fields specify.
     ///
     /// # Errors
-    /// Returns a user-facing message if the description is invalid or unchanged.
+    /// Returns a user-facing message if the description is invalid.
     pub(super) fn table(&self) -> Result<Table, String> {
         let mut table = self.current.clone();
         for column in self.columns.iter().filter(|column| !column.is_included && !column.is_new) {
@@ -101,11 +116,7 @@ impl WiderFields {
         }
         let in_form = |field: &str| field.trim_start_matches("table.").replacen("columns.", "The column ", 1);
         table.check().map_err(|why| format!("{}: {}.", in_form(&why.field), why.why))?;
-        if table == self.current {
-            let why = "The description has not changed. Add a value, extend a range, or add or remove a column. To keep \
-                 the description, replace the file on the table's page instead.";
-            return Err(why.into());
-        }
+        answers::apply(&self.answers, &mut table)?;
         Ok(table)
     }
 }
@@ -181,6 +192,10 @@ mod tests {
             Ok(table(&json!({"years": years(120), "ward": {"type": "text", "choices": ["heart", "lungs"]}})))
         );
         assert_eq!(described(&[("remove-years", "yes")]), Ok(table(&json!({}))));
-        assert!(described(&[("most-years", "100")]).unwrap_err().contains("has not changed"));
+        let answered = described(&[("most-years", "100"), ("answer", "Age=capped")]).unwrap();
+        let fields = WiderFields::new("patients", &current, &proposed, &[]);
+        assert_eq!((&answered.columns, fields.check_changed(&answered)), (&current.columns, Ok(())));
+        assert!(fields.check_changed(&current).unwrap_err().contains("has not changed"));
+        assert!(described(&[("columns", "size=capped")]).unwrap_err().contains("no column \"size\""));
     }
 }

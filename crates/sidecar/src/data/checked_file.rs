@@ -6,7 +6,6 @@ use crypto::{
     age::{AgeError, Decryptor, Identity, Parts},
     dataset::{DataLabel, DataVersion, VersionedFile},
 };
-use protocol::terms::Moment;
 
 use super::{
     chunk_cache::FileChunks,
@@ -27,13 +26,11 @@ pub(super) struct CheckedFile {
 pub(crate) struct SeekableFile {
     pub(super) checked: CheckedFile,
     pub(super) header: Parts,
-    pub(super) date: Option<Moment>,
+    pub(super) label: Option<Arc<DataLabel>>,
 }
 
-/// Returns when the owner encrypted a file, if its label says so.
-pub(super) fn date_of(content: &Content) -> Option<Moment> {
-    let label = DataLabel::from_bytes(content.label()?)?;
-    Some(Moment(i64::try_from(label.number / 1000).ok()?))
+pub(super) fn label_of(content: &Content) -> Option<Arc<DataLabel>> {
+    DataLabel::from_bytes(content.label()?).map(Arc::new)
 }
 
 impl CheckedFile {
@@ -50,7 +47,7 @@ impl CheckedFile {
     pub(super) fn into_seekable(self, content: &Content, length: u64) -> io::Result<SeekableFile> {
         // There is no header if no complete encrypted file could have this length.
         let header = content.parts(length).ok_or(AgeError::Truncated)?;
-        Ok(SeekableFile { header, date: date_of(content), checked: self })
+        Ok(SeekableFile { header, label: label_of(content), checked: self })
     }
 
     fn open(&self, end: Option<u64>) -> io::Result<Box<dyn ReadSeek>> {

@@ -39,6 +39,7 @@ const PARTS_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-
 
 /// The response header with the time at which the owner encrypted the file.
 const DATE_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-date");
+const DESCRIPTION_HEADER: header::HeaderName = header::HeaderName::from_static("x-cgs-data-description");
 
 pub(super) fn router(places: DataPlaces) -> Router<CleanRoom> {
     let data =
@@ -235,7 +236,10 @@ async fn range_response(opened: data::OpenedFile, asked: Option<RequestedRange>,
 async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: Permit) -> Reply {
     let length = data.length();
     let tag = data.opened().map(data::OpenedFile::tag);
-    let (version, date) = (data.version(), data.date);
+    let version = data.version();
+    let date =
+        data.label.as_ref().and_then(|label| i64::try_from(label.number / 1000).ok()).map(protocol::terms::Moment);
+    let description = data.label.as_ref().and_then(|label| label.awaits.clone());
     let parts = data.opened().and_then(|opened| Some(opened.parts()?.count()));
     let name = data.name().to_owned();
     let mut left = part.map_or(u64::MAX, |(start, end)| end - start);
@@ -273,6 +277,9 @@ async fn stream_response(mut data: OpenData, part: Option<(u64, u64)>, permit: P
     }
     if let Some(date) = date {
         insert_header(&mut response, DATE_HEADER, &date.to_string());
+    }
+    if let Some(description) = description {
+        insert_header(&mut response, DESCRIPTION_HEADER, &description);
     }
     if let Some(parts) = parts {
         insert_header(&mut response, PARTS_HEADER, &parts.to_string());

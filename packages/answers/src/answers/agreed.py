@@ -43,6 +43,8 @@ class Described:
     """The data as `CleanRoom.open` takes them, by the id of the owner."""
     latest: Table
     """The description that the owner's file follows."""
+    digests: frozenset[str] = frozenset()
+    """The digests of all the descriptions that the owner has signed."""
 
     @property
     def owner(self) -> str:
@@ -107,7 +109,8 @@ class AcceptedTables(Mapping[str, Table]):
             with suppress(TableRefusedError):
                 if can_follow(version := Table.of(name, description_in(one)), latest):
                     latest = version
-        return replace(pinned, table=with_settings_of(pinned.table, latest), latest=latest)
+        digests = frozenset(digest(description_in(one)) for one in (document, *later.values()))
+        return replace(pinned, table=with_settings_of(pinned.table, latest), latest=latest, digests=digests)
 
     def _pinned(self, first: Described, id: str, later: Mapping[str, dict[str, Any]]) -> Described:
         """Returns the later version of a table that the analysis pins."""

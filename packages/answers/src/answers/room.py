@@ -205,6 +205,9 @@ class Room:
             if is_obstacle(why) or is_outage(why) or not isinstance(why, Refused):
                 raise
             raise RefusalError(failure_code(why), f"{name}: {why}") from None
+        if data.raw.description not in (None, *described.digests):
+            data.close()
+            raise RefusalError("InputReplaced", f"{name} has a new file, whose description its owner has yet to sign")
         self._reported.pop(name, None)
         self._opened.report(described.table.name, data.version)
         return data

@@ -67,6 +67,7 @@ def _bind(script: Script, project: dict[str, Any], report: dict[str, Any]) -> tu
     finally:
         timer.cancel()
         timer.join()
+    report["joins"] = findings.joins
     return findings.problems, findings.notes
 
 

@@ -22,6 +22,7 @@ RANGE = re.compile(r"bytes (\d+)-\d+/(\d+)")
 VERSION_HEADER = "x-cgs-data-version"
 PARTS_HEADER = "x-cgs-data-parts"
 DATE_HEADER = "x-cgs-data-date"
+DESCRIPTION_HEADER = "x-cgs-data-description"
 GRANTED = "granted"
 
 
@@ -108,6 +109,7 @@ class Pieces(io.RawIOBase):
         self.tag = first.getheader("etag")
         self.granted_version = first.getheader(VERSION_HEADER)
         self.date = first.getheader(DATE_HEADER)
+        self.description = first.getheader(DESCRIPTION_HEADER)
         files = first.getheader(PARTS_HEADER)
         self.file_count = int(files) if files and files.isdecimal() else None
         self.has_files = files is not None

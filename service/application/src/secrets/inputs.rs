@@ -6,7 +6,7 @@ use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Result};
 use kv::Tx;
 use protocol::{
     SecretId, codes,
-    imported_tables::{COMPLETE_LINE, DescribedInput, is_imported, shared_columns},
+    imported_tables::{COMPLETE_LINE, DescribedInput, is_imported, shared_columns, shared_shapes},
     jobs::GrantedInput,
     owner_access::{FILE_LINE, INPUT_LINE, SentFile, grant_line},
 };
@@ -139,6 +139,7 @@ fn describe(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<Descr
     let complete = grant_line(grant, COMPLETE_LINE).filter(|_| columns.is_some());
     let mut described = DescribedInput::new(input, columns);
     described.complete = complete.and_then(|names| serde_json::from_str(names).ok()).unwrap_or_default();
+    described.shape = shared_shapes(grant).into_values().next().filter(|_| !is_imported(&described.input.format));
     let is_name = |name: &&str| name.len() <= MAX_FILE_BYTES && name.bytes().all(|byte| byte.is_ascii_graphic());
     described.file = grant_line(grant, FILE_LINE).filter(is_name).map(str::to_owned);
     Ok(Some(described))
@@ -178,8 +179,10 @@ mod tests {
         let table = line(&root).replace("csv", "table.parquet");
         store(&mut tx, "c", "active_table", &format!("{KEY}{columns}{table}"));
         let complete = "# cgs-complete: [\"ward\"]\n";
-        store(&mut tx, "c", "active_unshared", &format!("{KEY}{complete}{table}"));
-        store(&mut tx, "c", "active_wards", &format!("{KEY}{columns}{complete}{table}"));
+        let shapes = "# cgs-shapes: {\"ward\":\"W99\"}\n";
+        store(&mut tx, "c", "active_people", &format!("{KEY}{shapes}"));
+        store(&mut tx, "c", "active_unshared", &format!("{KEY}{complete}{shapes}{table}"));
+        store(&mut tx, "c", "active_wards", &format!("{KEY}{columns}{complete}{shapes}{table}"));
         store(&mut tx, "c", "accepted_visits", KEY);
         store(&mut tx, "c", "cleanroom_state", KEY);
 
@@ -188,6 +191,7 @@ mod tests {
         let expected = json!([
             { "owner": "active", "data": "a_b", "format": "csv", "version": root, "size": 7, "store": folder },
             { "owner": "active", "data": "b", "format": "" },
+            { "owner": "active", "data": "people", "format": "", "shape": "W99" },
             {
                 "owner": "active", "data": "table", "format": "table.parquet", "version": root, "size": 7,
                 "columns": [{ "name": "ward", "type": "text" }],
@@ -195,7 +199,7 @@ mod tests {
             { "owner": "active", "data": "unshared", "format": "table.parquet", "version": root, "size": 7 },
             {
                 "owner": "active", "data": "wards", "format": "table.parquet", "version": root, "size": 7,
-                "columns": [{ "name": "ward", "type": "text" }], "complete": ["ward"],
+                "columns": [{ "name": "ward", "type": "text", "shape": "W99" }], "complete": ["ward"],
             },
         ]);
         assert_eq!(listed["value"], expected);

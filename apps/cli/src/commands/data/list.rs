@@ -39,7 +39,8 @@ fn format_data_set(data: &DataSet, people: &MemberDirectory) -> String {
     let head = format!("{}/{}: {}{}", people.name(&data.owner), data.name, data.summary(), time.unwrap_or_default());
     let mut columns = Table::pairs();
     for column in data.columns.iter().flatten() {
-        columns.row([String::new(), column.name.clone(), one_line(&column.kind).into_owned()]);
+        let shape = column.shape.as_ref().map(|shape| format!(", like {shape}")).unwrap_or_default();
+        columns.row([String::new(), column.name.clone(), one_line(&format!("{}{shape}", column.kind)).into_owned()]);
     }
     let hidden = if data.hides_columns() { "  the owner has not shared the columns\n" } else { "" };
     format!("{}\n{columns}{hidden}", one_line(&head))
@@ -61,7 +62,7 @@ mod tests {
             size: None,
             granted_at: None,
             awaits_removal: false,
-            columns: Some(vec![SharedColumn { name: "c\nd".into(), kind: "text\ne".into() }]),
+            columns: Some(vec![SharedColumn { name: "c\nd".into(), kind: "text\ne".into(), shape: None }]),
         };
         let people = crate::testing::people();
         assert_eq!(format_data_set(&data, &people), "ada/a\\nb: imported table\n  c\\nd  text\\ne\n");

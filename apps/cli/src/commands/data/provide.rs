@@ -360,7 +360,7 @@ async fn send(
     // An option that allows a trusted host has not been explained by a question.
     let is_brief = key.trusted_host.is_none() && !context.verbose;
     let (content, question) = Box::pin(read(args, source, current, session, context)).await?;
-    let affected = Box::pin(current.affected_jobs(&content, session)).await?;
+    let affected = Box::pin(current.affected_jobs(&content, session, context.reporter())).await?;
     warn_of_affected_jobs(&affected, context);
     let stopped = Box::pin(current.stopped_queries(&content, session)).await?;
     if !stopped.is_empty() {

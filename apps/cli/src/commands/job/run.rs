@@ -57,10 +57,12 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     let JobName { contract, name, version } = &args.job;
     context
         .online(async |session| {
+            // The run's own checks need the grants that the conditions read.
+            let shared = session.sharing_reads();
             let (catalogue, people, conditions) = tokio::join!(
                 Catalogue::read(session, contract),
                 session.people(),
-                Box::pin(RunConditions::read(session, contract))
+                Box::pin(RunConditions::read(&shared, contract))
             );
             let (catalogue, people) = (catalogue?, people?);
             let version = catalogue.version_to_run(name, *version).await?;
@@ -80,7 +82,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             if let Some(obstacle) = conditions.ok().and_then(|known| known.obstacle(&version, people.names())) {
                 check(&obstacle, &version, people.names())?;
             }
-            let mut run = version.run(session, None, &values).await?;
+            let mut run = version.run(&shared, None, &values).await?;
             context.note(format!("requested {} (version {})", run.question.id, version.number));
             // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
             if !context.output.is_json() && !args.options.review {

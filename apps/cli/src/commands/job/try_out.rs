@@ -162,8 +162,8 @@ async fn warn_of_binding_faults(
     }
     let bindings = Bindings { columns: &columns, values, environment: Some(lock.environment()) };
     match check::binding_faults(script, &bindings, context.reporter()).await {
-        Ok(faults) => {
-            for fault in faults {
+        Ok(found) => {
+            for fault in found.faults.into_iter().chain(found.ambiguities) {
                 context.note(format!("warning: this job cannot be proposed: {fault}"));
             }
         }

@@ -9,7 +9,7 @@ use tasks::{
     data::tables::replaced_contracts,
     error::{Result, TaskError, argument, usage},
     jobs::Run,
-    queries::versions::{check_selectable, name_of},
+    queries::versions::{ambiguous_name, check_selectable, name_of},
 };
 
 use crate::{
@@ -130,6 +130,10 @@ async fn runs_named(contracts: &[String], named: &str, session: &Session) -> Res
             runs => runs?,
         };
         runs.retain(is_named);
+        let is_bare = |run: &RunStatus| run.analysis == named && !named.starts_with(&format!("{contract}."));
+        if !runs.iter().map(is_bare).all_equal() {
+            return Err(ambiguous_name(contract, named));
+        }
         if !runs.iter().map(|run| &run.time).all_unique() {
             // The service records a request's time to the second, so later decisions break a tie.
             let ids: Vec<&str> = runs.iter().map(|run| run.id.as_str()).collect();

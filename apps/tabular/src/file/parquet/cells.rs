@@ -7,8 +7,8 @@ use parquet::{
     schema::types::ColumnDescriptor,
 };
 
-use super::times::{Period, Unit, format_date, format_time, format_timestamp};
-use crate::file::{notes::CellChange, record::Record};
+use super::times::{Period, Unit, write_day, write_time, write_timestamp};
+use crate::file::record::Record;
 
 /// The smallest positive integers that cannot be distinguished from their successors as `f32` and `f64`.
 const INEXACT_F32: f64 = 16_777_216.0;
@@ -87,16 +87,25 @@ impl CellFormat {
 pub(super) trait Cell {
     /// Appends the value to a row. Returns `None` if the value is invalid for its format.
     fn push_to(&self, record: &mut Record, format: &CellFormat) -> Option<()>;
+
+    /// Returns the stored number, before any scale or unit applies.
+    fn approximate(&self, _: &CellFormat) -> Option<f64> {
+        None
+    }
 }
 
 impl Cell for bool {
     fn push_to(&self, record: &mut Record, _: &CellFormat) -> Option<()> {
-        record.push_text(self.to_string());
+        record.push_text(if *self { "true" } else { "false" });
         Some(())
     }
 }
 
 impl Cell for i32 {
+    fn approximate(&self, _: &CellFormat) -> Option<f64> {
+        Some((*self).into())
+    }
+
     fn push_to(&self, record: &mut Record, format: &CellFormat) -> Option<()> {
         match format {
             CellFormat::Unsigned => i64::from(self.cast_unsigned()).push_to(record, format),
@@ -106,22 +115,24 @@ impl Cell for i32 {
 }
 
 impl Cell for i64 {
+    fn approximate(&self, _: &CellFormat) -> Option<f64> {
+        Some(*self as f64)
+    }
+
     fn push_to(&self, record: &mut Record, format: &CellFormat) -> Option<()> {
         match format {
-            CellFormat::Plain => record.push_number(&self.to_string()),
+            CellFormat::Plain => record.push_number(itoa::Buffer::new().format(*self)),
             CellFormat::Unsigned => record.push_number(&self.cast_unsigned().to_string()),
-            CellFormat::Decimal { scale } => push_decimal(record, i128::from(*self), *scale),
-            CellFormat::Date => push_moment(record, format_date(*self)),
+            CellFormat::Decimal { scale } => record.push_decimal(i128::from(*self), *scale as u8),
+            CellFormat::Date => record.push_moment(|text| write_day(*self, text)),
             CellFormat::Time(unit) => {
                 let (seconds, nanoseconds) = unit.split(*self);
-                let mut text = format_time(seconds);
-                if let Some(text) = text.as_mut().filter(|_| record.is_exact && nanoseconds > 0) {
-                    text.push_str(format!(".{nanoseconds:09}").trim_end_matches('0'));
-                }
-                push_moment(record, text);
+                let fraction = (record.is_exact && nanoseconds > 0).then(|| format!(".{nanoseconds:09}"));
+                let fraction = fraction.as_deref().unwrap_or_default().trim_end_matches('0');
+                record.push_moment(|text| write_time(seconds, text).map(|()| text.extend(fraction.bytes())));
             }
             CellFormat::Timestamp { unit, .. } => push_timestamp(record, unit.split(*self), format)?,
-            CellFormat::Period(period) => push_moment(record, period.format_start(*self)),
+            CellFormat::Period(period) => record.push_moment(|text| period.write_start(*self, text)),
             CellFormat::Text | CellFormat::Uuid => return None,
         }
         Some(())
@@ -137,6 +148,10 @@ impl Cell for Int96 {
 }
 
 impl Cell for f32 {
+    fn approximate(&self, _: &CellFormat) -> Option<f64> {
+        Some((*self).into())
+    }
+
     fn push_to(&self, record: &mut Record, _: &CellFormat) -> Option<()> {
         if push_large_float(record, f64::from(*self), INEXACT_F32) {
             return Some(());
@@ -148,6 +163,10 @@ impl Cell for f32 {
 }
 
 impl Cell for f64 {
+    fn approximate(&self, _: &CellFormat) -> Option<f64> {
+        Some(*self)
+    }
+
     fn push_to(&self, record: &mut Record, _: &CellFormat) -> Option<()> {
         if !push_large_float(record, *self, INEXACT_F64) {
             record.push_float(*self, INEXACT_F64);
@@ -168,7 +187,7 @@ impl Cell for ByteArray {
                 Ok(text) if !text.contains(is_binary) => record.push_text(text),
                 _ => record.push_text(hex::encode(bytes)),
             },
-            CellFormat::Decimal { scale } => push_decimal(record, signed_integer(bytes)?, *scale),
+            CellFormat::Decimal { scale } => record.push_decimal(signed_integer(bytes)?, *scale as u8),
             CellFormat::Uuid => {
                 let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| bytes.get(group).map(hex::encode));
                 record.push_text(groups.into_iter().collect::<Option<Vec<String>>>()?.join("-"));
@@ -180,6 +199,12 @@ impl Cell for ByteArray {
 }
 
 impl Cell for FixedLenByteArray {
+    fn approximate(&self, format: &CellFormat) -> Option<f64> {
+        signed_integer(self.data())
+            .filter(|_| matches!(format, CellFormat::Decimal { .. }))
+            .map(|unscaled| unscaled as f64)
+    }
+
     fn push_to(&self, record: &mut Record, format: &CellFormat) -> Option<()> {
         ByteArray::push_to(self, record, format)
     }
@@ -202,36 +227,20 @@ fn signed_integer(bytes: &[u8]) -> Option<i128> {
         .try_fold(i128::from(first.cast_signed()), |value, byte| value.checked_mul(256)?.checked_add(i128::from(*byte)))
 }
 
-fn push_decimal(record: &mut Record, unscaled: i128, scale: usize) {
-    let mut text = format!("{:01$}", unscaled.unsigned_abs(), scale + 1);
-    if scale > 0 {
-        text.insert(text.len() - scale, '.');
-    }
-    if unscaled < 0 {
-        text.insert(0, '-');
-    }
-    record.push_number(&text);
-}
-
-fn push_moment(record: &mut Record, text: Option<String>) {
-    match text {
-        Some(text) => record.push_text(text),
-        None => record.push_unusable(CellChange::InvalidDate),
-    }
-}
-
 fn push_timestamp(record: &mut Record, (seconds, nanoseconds): (i64, i64), format: &CellFormat) -> Option<()> {
     let CellFormat::Timestamp { zone, has_fraction, missing, .. } = format else {
         return None;
     };
+    let mut plain = Vec::new();
     if !missing.is_empty()
-        && let Some(plain) = format_timestamp(seconds, 0, None)
-        && let Some(code) = missing.iter().find(|code| code.trim_end_matches(['Z', 'z']).eq_ignore_ascii_case(&plain))
+        && write_timestamp((seconds, 0), None, &mut plain).is_some()
+        && let Some(code) =
+            missing.iter().find(|code| code.trim_end_matches(['Z', 'z']).as_bytes().eq_ignore_ascii_case(&plain))
     {
         record.push_text(code);
         return Some(());
     }
     let nanoseconds = if *has_fraction { nanoseconds } else { 0 };
-    push_moment(record, format_timestamp(seconds, nanoseconds, zone.as_ref()));
+    record.push_moment(|text| write_timestamp((seconds, nanoseconds), zone.as_ref(), text));
     Some(())
 }

@@ -43,6 +43,16 @@ use crate::{
 const BATCH_CELLS: usize = 1024;
 /// Number of bytes that are copied together.
 const BLOCK_BYTES: usize = 1 << 20;
+/// The dates that stand for a missing one, from 0001-01-01 to 9999-12-31, in days since 1970.
+const PLACEHOLDER_DAYS: [f64; 4] = [-719_162.0, -25_569.0, -25_567.0, 2_932_896.0];
+
+/// A value of a flat column.
+pub(crate) enum Decoded<'a> {
+    /// Exact text, or bytes for a binary column.
+    Cell(&'a [u8], CellKind),
+    /// An approximate number.
+    Number(f64),
+}
 
 pub(crate) struct StoredFile {
     data: RandomAccess,
@@ -125,13 +135,13 @@ impl StoredFile {
         Ok(checksum.sum())
     }
 
-    /// Decodes a flat column of a row group, and returns its number of nulls. If `needs_cells`, each cell is passed to
-    /// `take` as exact text, or as bytes for a binary column. `on_batch` is called regularly.
+    /// Decodes a flat column of a row group, and returns its number of nulls. Unless `needs_cells`, `take` gets only
+    /// the numbers and the cells that are placeholder dates, which is much faster. `on_batch` is called regularly.
     pub(crate) fn decode<E: From<FileError>>(
         &self,
         (group, column): (usize, &StoredColumn),
         needs_cells: bool,
-        mut take: impl FnMut(&[u8], CellKind) -> Result<(), E>,
+        mut take: impl FnMut(Decoded<'_>) -> Result<(), E>,
         mut on_batch: impl FnMut() -> Result<(), E>,
     ) -> Result<u64, E> {
         let (Some(format), [leaf]) = (&column.format, column.leaves.as_slice()) else {
@@ -146,11 +156,23 @@ impl StoredFile {
             remaining -= batch;
             contain(FileFormat::Parquet, || reader.load(batch).ok_or_else(|| self.budget.failure()))?;
             nulls += reader.nulls() as u64;
-            for _ in (0..batch).filter(|_| needs_cells) {
-                cell.fields.clear();
-                cell.kinds.clear();
+            for _ in 0..batch {
+                if !needs_cells {
+                    let number = reader.peek(format);
+                    let is_time = matches!(format, CellFormat::Date | CellFormat::Timestamp { .. });
+                    if !(is_time && number.is_some_and(|day| PLACEHOLDER_DAYS.contains(&day.floor()))) {
+                        reader.skip();
+                        number
+                            .filter(|number| !is_time && number.is_finite())
+                            .map(Decoded::Number)
+                            .map(&mut take)
+                            .transpose()?;
+                        continue;
+                    }
+                }
+                cell.clear();
                 reader.push_next(format, &mut cell).ok_or_else(damaged)?;
-                take(cell.fields.as_slice(), *cell.kinds.first().ok_or_else(damaged)?)?;
+                take(Decoded::Cell(cell.fields.as_slice(), *cell.kinds.first().ok_or_else(damaged)?))?;
             }
             on_batch()?;
         }

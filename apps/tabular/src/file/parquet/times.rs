@@ -1,12 +1,14 @@
 //! Writes dates, times and periods as ISO 8601 text. The functions return `None` for a value outside the calendar.
 
-use std::fmt::Write as _;
+use std::io::Write as _;
 
 use jiff::{
     Timestamp,
     tz::{Offset, TimeZone},
 };
 use time::Date;
+
+use crate::values::{two_digits, write_date};
 
 /// The Julian day number of 1 January 1970.
 const UNIX_EPOCH_DAY: i64 = 2_440_588;
@@ -70,14 +72,14 @@ impl Period {
         }
     }
 
-    pub(super) fn format_start(self, ordinal: i64) -> Option<String> {
+    pub(super) fn write_start(self, ordinal: i64, text: &mut Vec<u8>) -> Option<()> {
         match self {
-            Self::Seconds { length } => format_timestamp(ordinal.checked_mul(length)?, 0, None),
-            Self::Days { length, start } => format_date(ordinal.checked_mul(length)?.checked_add(start)?),
+            Self::Seconds { length } => write_timestamp((ordinal.checked_mul(length)?, 0), None, text),
+            Self::Days { length, start } => write_day(ordinal.checked_mul(length)?.checked_add(start)?, text),
             Self::Months { length, start } => {
                 let months = ordinal.checked_mul(length)?.checked_add(start)?;
                 let (year, month) = (1970 + months.div_euclid(12), months.rem_euclid(12) + 1);
-                (1..=9999).contains(&year).then(|| format!("{year:04}-{month:02}-01"))
+                (1..=9999).contains(&year).then(|| text.extend(format!("{year:04}-{month:02}-01").bytes()))
             }
         }
     }
@@ -102,31 +104,32 @@ pub(super) fn find_zone(name: &str) -> Option<TimeZone> {
     Offset::from_seconds(hours * 3600 + sign * minutes * 60).ok().map(TimeZone::fixed)
 }
 
-/// Formats a number of days since 1970.
-pub(super) fn format_date(days: i64) -> Option<String> {
-    Some(find_date(days)?.to_string())
-}
-
-fn find_date(days: i64) -> Option<Date> {
+/// Writes a number of days since 1970.
+pub(super) fn write_day(days: i64, text: &mut Vec<u8>) -> Option<()> {
     let date = Date::from_julian_day(days.checked_add(UNIX_EPOCH_DAY)?.try_into().ok()?).ok()?;
-    (1..=9999).contains(&date.year()).then_some(date)
+    (1..=9999).contains(&date.year()).then(|| write_date(date, text))
 }
 
-/// Formats a number of seconds since midnight.
-pub(super) fn format_time(seconds: i64) -> Option<String> {
-    let is_valid = (0..DAY_SECONDS).contains(&seconds);
-    is_valid.then(|| format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60))
+/// Writes a number of seconds since midnight.
+pub(super) fn write_time(seconds: i64, text: &mut Vec<u8>) -> Option<()> {
+    let [[h1, h2], [m1, m2], [s1, s2]] =
+        [seconds / 3600, seconds / 60 % 60, seconds % 60].map(|part| two_digits(part as u8));
+    (0..DAY_SECONDS).contains(&seconds).then(|| text.extend([h1, h2, b':', m1, m2, b':', s1, s2]))
 }
 
-/// Formats a time since 1970. With a `zone`, it is an instant, and is written with that zone's date and offset.
-pub(super) fn format_timestamp(seconds: i64, nanoseconds: i64, zone: Option<&TimeZone>) -> Option<String> {
+/// Writes a time since 1970. With a `zone`, it is an instant, and is written with that zone's date and offset.
+pub(super) fn write_timestamp(
+    (seconds, nanoseconds): (i64, i64),
+    zone: Option<&TimeZone>,
+    text: &mut Vec<u8>,
+) -> Option<()> {
     let offset = zone.and_then(|zone| Some(zone.to_offset(Timestamp::from_second(seconds).ok()?)));
     // Historical offsets include seconds. Dropping them from both the time and the offset keeps the instant.
     let minutes = offset.map_or(0, |offset| i64::from(offset.seconds() / 60));
     let local = seconds.checked_add(minutes * 60)?;
-    let date = find_date(local.div_euclid(DAY_SECONDS))?;
-    let mut text = String::with_capacity(40);
-    write!(text, "{date}T{}", format_time(local.rem_euclid(DAY_SECONDS))?).ok()?;
+    write_day(local.div_euclid(DAY_SECONDS), text)?;
+    text.push(b'T');
+    write_time(local.rem_euclid(DAY_SECONDS), text)?;
     if nanoseconds > 0 {
         write!(text, ".{nanoseconds:09}").ok()?;
     }
@@ -134,7 +137,7 @@ pub(super) fn format_timestamp(seconds: i64, nanoseconds: i64, zone: Option<&Tim
         let sign = if minutes < 0 { '-' } else { '+' };
         write!(text, "{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60).ok()?;
     } else if zone.is_some() {
-        text.push('Z');
+        text.push(b'Z');
     }
-    Some(text)
+    Some(())
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::{
-    file::{CellKind, Record, decode},
+    file::{CellKind, Record, decode, is_composed, trim},
     typed::cell::Cell,
 };
 
@@ -11,7 +11,7 @@ pub(super) struct Row<'a> {
     record: &'a Record,
     /// All fields, which the reader has checked to be UTF-8.
     text: &'a str,
-    is_ascii: bool,
+    is_composed: bool,
     pub(super) has_line_break: bool,
 }
 
@@ -21,7 +21,7 @@ impl<'a> Row<'a> {
         Self {
             record,
             text: std::str::from_utf8(bytes).unwrap_or_default(),
-            is_ascii: bytes.is_ascii(),
+            is_composed: is_composed(bytes),
             has_line_break: memchr::memchr(b'\n', bytes).is_some(),
         }
     }
@@ -36,16 +36,14 @@ impl<'a> Row<'a> {
         // A field beyond the end of the row is empty.
         let text: &'a str = self.record.fields.range(at).and_then(|range| self.text.get(range)).unwrap_or_default();
         let mut field = Field::plain(text);
-        if !is_verbatim && !self.is_ascii {
+        if !is_verbatim && !self.is_composed {
             field.text = decode(text.as_bytes());
             field.is_recomposed = field.text != text;
         }
         field.kind = self.record.kinds.get(at).copied().unwrap_or(CellKind::Text);
         field.is_quoted = self.record.quoted.binary_search(&at).is_ok();
-        let may_be_space = |byte: Option<&u8>| byte.is_some_and(|byte| !byte.is_ascii_graphic());
-        let bytes = field.text.as_bytes();
-        if !is_verbatim && (may_be_space(bytes.first()) || may_be_space(bytes.last())) {
-            field.is_trimmed = field.text.trim().len() < field.text.len();
+        if !is_verbatim && trim(&field.text).len() < field.text.len() {
+            field.is_trimmed = true;
             field.text = match field.text {
                 Cow::Borrowed(text) => text.trim().into(),
                 Cow::Owned(text) => text.trim().to_owned().into(),

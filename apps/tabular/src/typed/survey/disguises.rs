@@ -59,8 +59,12 @@ pub(crate) fn is_placeholder_word(text: &str) -> bool {
 
 /// Returns the code that a number such as `-99.0` is, if it is one that commonly stands for a missing value.
 pub(crate) fn missing_code(number: &ExactNumber) -> Option<i32> {
-    let value = number.approximate();
-    MISSING_CODES.into_iter().find(|code| f64::from(*code) == value && number.symbol.is_none())
+    MISSING_CODES.get(code_index(number.approximate()).filter(|_| number.symbol.is_none())?).copied()
+}
+
+fn code_index(value: f64) -> Option<usize> {
+    let whole = Some(value as i32).filter(|whole| *whole < 0 || whole % 100 == 99)?;
+    MISSING_CODES.iter().position(|code| *code == whole && f64::from(whole) == value)
 }
 
 /// The evidence that a value is a total.
@@ -117,8 +121,7 @@ impl CodeCensus {
     }
 
     fn add_at(&mut self, value: f64, has_symbol: bool, place: Place) {
-        let mut codes = MISSING_CODES.into_iter().zip(&mut self.codes);
-        if let Some((_, found)) = codes.find(|(code, _)| f64::from(*code) == value && !has_symbol) {
+        if let Some(found) = code_index(value).filter(|_| !has_symbol).and_then(|at| self.codes.get_mut(at)) {
             found.add_if(true, place);
         } else {
             let (least, most) = self.extremes.unwrap_or((value, value));

@@ -152,6 +152,11 @@ impl NumberSurvey {
         }
     }
 
+    pub(super) fn add_copied(&mut self, number: f64) {
+        let [fit, _] = &mut self.fits;
+        fit.spread.codes.add(number, false);
+    }
+
     fn add_notation(&mut self, text: &str, number: &ExactNumber, place: Place) {
         self.finite += 1;
         let is_phone =
@@ -187,12 +192,12 @@ impl NumberSurvey {
 
     fn add_signs(&mut self, text: &str, number: &ExactNumber, is_phone: bool) {
         let is_digit = |c: char| c.is_ascii_digit();
+        if !number.has_exponent && text.starts_with(is_digit) && text.ends_with(is_digit) {
+            return;
+        }
         let before = text.split(is_digit).next().unwrap_or_default();
         let after = text.rsplit(is_digit).next().unwrap_or_default();
         self.respelled += u64::from(number.has_exponent || after.starts_with(['.', ',']));
-        if before.is_empty() && after.is_empty() {
-            return;
-        }
         self.plus_signs += u64::from(before.contains('+') && !is_phone);
         self.trailing_minus_signs += u64::from(after.contains(MINUS_SIGNS));
         self.negative_zeros += u64::from(before.contains(MINUS_SIGNS) && number.scaled(0) == Some(0));

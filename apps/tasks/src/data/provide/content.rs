@@ -97,6 +97,15 @@ impl Content {
         }
     }
 
+    /// Returns each column whose shape the parties see, with that shape.
+    pub(super) fn shared_shapes(&self) -> Vec<(String, String)> {
+        let Self::Table(table) = self else {
+            let columns = self.shared_columns().into_iter().flatten();
+            return columns.filter_map(|column| Some((column.name, column.shape?))).collect();
+        };
+        Vec::from_iter(table.shared_shape().map(|shape| (table.description().person.column.clone(), shape.to_string())))
+    }
+
     pub(super) fn import_record(&self) -> Option<ImportRecord> {
         let Self::Imported(table) = self else { return None };
         Some(ImportRecord {

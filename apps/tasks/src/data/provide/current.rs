@@ -2,7 +2,7 @@
 
 use client::{ClientError, Precondition, Service};
 use protocol::imported_tables::{DescribedInput, is_imported};
-use tabular::typed::{Exclusions, ImportError, Options, Schema};
+use tabular::typed::{ColumnReport, Exclusions, ImportError, KnownShapes, Options, Schema};
 
 use super::{
     Content,
@@ -16,7 +16,8 @@ use crate::{
     agreement::purpose::Purpose,
     data::{
         Original, TableEncoding,
-        import::{ImportedTable, columns_of, schema_of},
+        import::{ImportedTable, schema_of},
+        key_shapes::SharedShapes,
         owner::Owner,
         services::KeyChoices,
         table::{described_headers, latest_description, own_table},
@@ -24,8 +25,9 @@ use crate::{
     },
     error::{Result, argument},
     hint::Hint,
-    jobs::{AffectedJob, NextGrant, affected_by},
+    jobs::{AffectedJob, NextColumns, NextGrant, affected_by},
     queries::outdated::stopped_by,
+    reporter::Reporter,
 };
 
 impl RecordedData {
@@ -73,8 +75,11 @@ pub(super) async fn confirm_grant(contract: &str, name: &str, lineage: &Lineage,
 
 /// Returns whether a version's types still apply to a grant that another machine stored.
 fn could_describe(data: &ProvidedData, granted: &DescribedInput) -> bool {
-    let is_same =
-        |import: &ImportRecord| granted.columns.as_ref().is_none_or(|shared| *shared == columns_of(&import.schema));
+    let shared = granted.columns.as_deref().map(schema_of);
+    let is_same = |import: &ImportRecord| match &shared {
+        Some(shared) => shared.as_ref().is_ok_and(|shared| shared.columns().eq(import.schema.columns())),
+        None => true,
+    };
     is_imported(&granted.input.format) && data.import.as_ref().is_some_and(is_same)
 }
 
@@ -116,6 +121,10 @@ pub struct CurrentData {
     pub complete: Vec<String>,
     /// What the owner has left out of earlier versions, even if they have been removed.
     pub exclusions: Exclusions,
+    /// The shapes of the join keys in the contract's tables.
+    shapes: SharedShapes,
+    /// The owner's member ID.
+    owner: String,
     /// The grant, as the parties see it.
     granted: Option<DescribedInput>,
     /// This machine's record of that grant, or of an earlier version with the same columns.
@@ -130,17 +139,19 @@ impl CurrentData {
         let reading = async { Ok(service.precondition(contract).await?) };
         let (lineage, read_at) = tokio::try_join!(Lineage::read_current(contract, service), reading)?;
         // Everything that a withdrawal can change is read after that position.
-        let (_, granted, purpose, budgets, table, exclusions) = tokio::join!(
+        let (_, shapes, purpose, budgets, table, exclusions) = tokio::join!(
             // The check of the name shares this response.
             service.secrets(contract),
-            own_input(contract, name, service),
+            SharedShapes::read(service, contract),
             Purpose::read(service, contract),
             service.budgets(contract),
             own_table(contract, name, service),
             Box::pin(KnownExclusions::read(contract, name, owner))
         );
         Box::pin(confirm_grant(contract, name, &lineage, owner)).await?;
-        let granted = granted?;
+        let shapes = shapes?;
+        let me = service.connection().identity()?.id();
+        let granted = shapes.0.iter().find(|grant| grant.input.owner == me && grant.input.data == name).cloned();
         let table = table?;
         let exclusions = exclusions?;
         let earlier_table = match table {
@@ -174,6 +185,8 @@ impl CurrentData {
             earlier_table,
             complete,
             exclusions: exclusions.all,
+            shapes,
+            owner: me.to_owned(),
             granted,
             recorded,
             was_raw,
@@ -227,8 +240,11 @@ impl CurrentData {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
         let described = self.earlier_table.as_ref().map(|table| described_headers(table).map(str::to_owned).collect());
+        let keys = self.shapes.0.iter().flat_map(|grant| grant.columns.iter().flatten());
+        let keys = keys.filter(|column| column.shape.is_some()).map(|column| column.name.to_lowercase());
+        let shapes = keys.map(|key| (key.clone(), self.shapes.for_column(&self.owner, &self.name, &key))).collect();
         let mut options =
-            Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, ..options };
+            Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, shapes, ..options };
         if options.encoding.is_none() && self.import().is_some_and(|import| import.schema.encoding().is_none()) {
             original.encoding = self.encoding_of(&original).await?;
             options.encoding = original.encoding.name();
@@ -238,6 +254,11 @@ impl CurrentData {
             table.is_header_doubtful |= is_doubtful;
         }
         Ok(inspected)
+    }
+
+    /// Returns what the IDs in a table for queries are compared with.
+    pub fn known_shapes(&self) -> KnownShapes {
+        self.shapes.for_people(&self.owner, &self.name)
     }
 
     /// Returns the encoding that this machine remembers for `next`, the table's next file.
@@ -279,14 +300,40 @@ impl CurrentData {
     }
 
     /// Returns the jobs that `content` would stop, or make runnable again.
-    pub async fn affected_jobs(&self, content: &Content, service: &Service) -> Result<Vec<AffectedJob>> {
-        let changes_columns = match content {
-            Content::Imported(table) => !self.agreed_schema().is_some_and(|agreed| table.keeps(&agreed)),
-            _ => false,
+    pub async fn affected_jobs(
+        &self,
+        content: &Content,
+        service: &Service,
+        reporter: &Reporter,
+    ) -> Result<Vec<AffectedJob>> {
+        let changed = match content {
+            Content::Imported(table) => self.changed_columns(table, reporter),
+            _ => None,
         };
-        let owner = service.connection().identity()?.id();
-        let next = NextGrant { owner, data: &self.name, format: &content.format()?, version: None, changes_columns };
+        let format = &content.format()?;
+        let next = NextGrant { owner: &self.owner, data: &self.name, format, version: None, columns: changed.as_ref() };
         Ok(or_default(affected_by(service, &self.contract, next).await)?)
+    }
+
+    /// Returns the columns of `table`, unless they have the current names and types, and keys of the same shapes.
+    fn changed_columns<'a>(&self, table: &ImportedTable, reporter: &'a Reporter) -> Option<NextColumns<'a>> {
+        let agreed = self.agreed_schema();
+        let is_altered = |column: &&ColumnReport| {
+            let mut before = agreed.iter().flat_map(Schema::columns);
+            let previous = self.shapes.for_column(&self.owner, &self.name, &column.name.to_lowercase()).previous;
+            before.any(|(name, kind)| name == column.name && kind != column.kind)
+                || column.shape.as_ref().zip(previous).is_some_and(|(shape, previous)| !shape.agrees(&previous))
+        };
+        let altered = table.plan.report().columns.iter().filter(is_altered);
+        let altered: Vec<String> = altered.map(|column| column.name.to_lowercase()).collect();
+        let only_adds = altered.is_empty() && agreed.as_ref().is_some_and(|agreed| table.keeps(agreed));
+        (!only_adds || self.lacks_names_of(table)).then(|| NextColumns {
+            all: table.columns(),
+            altered,
+            only_adds,
+            is_shared: table.shares_columns,
+            reporter,
+        })
     }
 
     /// Returns a sentence for each query that `content` would stop.
@@ -308,13 +355,8 @@ impl CurrentData {
 pub async fn pinned_jobs(contract: &str, name: &str, service: &Service) -> client::Result<Vec<AffectedJob>> {
     match own_input(contract, name, service).await? {
         Some(DescribedInput { input, .. }) => {
-            let next = NextGrant {
-                owner: &input.owner,
-                data: name,
-                format: &input.format,
-                version: None,
-                changes_columns: false,
-            };
+            let next =
+                NextGrant { owner: &input.owner, data: name, format: &input.format, version: None, columns: None };
             affected_by(service, contract, next).await
         }
         None => Ok(Vec::new()),
@@ -328,7 +370,7 @@ async fn own_input(contract: &str, name: &str, service: &Service) -> client::Res
 }
 
 /// The service has no list until the contract is accepted, and shows none to a member that is not a party.
-fn or_default<T: Default>(listed: client::Result<T>) -> client::Result<T> {
+pub(crate) fn or_default<T: Default>(listed: client::Result<T>) -> client::Result<T> {
     match listed {
         Err(ClientError::Refused { status: 403..=405, .. }) => Ok(T::default()),
         listed => listed,

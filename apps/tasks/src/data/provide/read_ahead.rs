@@ -14,7 +14,7 @@ pub async fn before_import(contract: &str, name: &str, owner: &Owner<'_>) {
     // Everything that a withdrawal can change must be read after the precondition.
     let _ = tokio::join!(service.precondition(contract), service.user_documents(None), service.charged_runs(contract));
     if let Ok(me) = service.connection().identity() {
-        let next = NextGrant { owner: me.id(), data: name, format: "", version: None, changes_columns: false };
+        let next = NextGrant { owner: me.id(), data: name, format: "", version: None, columns: None };
         let _ =
             tokio::join!(Box::pin(affected_by(service, contract, next)), Box::pin(before_grant(contract, name, owner)));
     }

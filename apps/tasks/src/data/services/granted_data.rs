@@ -27,6 +27,8 @@ pub struct GrantedData<'a> {
     pub columns: Option<&'a [SharedColumn]>,
     /// The names of the columns that the owner shows as complete.
     pub complete: &'a [String],
+    /// The columns whose shape the owner shows, each with that shape.
+    pub shapes: &'a [(String, String)],
     /// The line that says how the encrypted file reaches the clean room, or an empty string.
     pub route_line: &'a str,
     /// The record of what the owner has left out, if it changes.
@@ -57,6 +59,7 @@ impl<'a> GrantedData<'a> {
             input: None,
             columns: None,
             complete: &[],
+            shapes: &[],
             route_line: "",
             exclusions: None,
             selected_file: None,

@@ -48,6 +48,11 @@ impl Publication {
         !matches!(self.progress, Progress::Signed { .. })
     }
 
+    /// Returns the digest that the description will have, unless it is signed.
+    pub(in crate::data) fn pending_digest(&self) -> Option<String> {
+        self.is_pending().then(|| self.new.digest())
+    }
+
     /// Returns the ID of the proposal to accept, unless the description is signed.
     pub(in crate::data) async fn propose(&self, service: &Service) -> client::Result<Option<String>> {
         self.new.propose(self.progress.clone(), service).await

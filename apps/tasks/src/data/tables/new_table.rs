@@ -5,7 +5,7 @@ use protocol::table_documents::{MAX_VERSIONS, document_id};
 use serde_json::Value;
 use tabular::Table;
 
-use super::published::{PublishedTable, TableVersion, find_document, read_terms, replaced_contracts};
+use super::published::{PublishedTable, TableVersion, digest, find_document, read_terms, replaced_contracts};
 
 /// A table description that its owner is about to sign.
 #[derive(Debug, Clone)]
@@ -67,6 +67,11 @@ impl NewTable {
     /// Prepares a copy of a signed description, which has the same digest.
     pub(super) fn copy_of(contract: &str, name: &str, owner: &str, version: &TableVersion) -> Self {
         Self { data: version.data.clone(), ..Self::new(contract, name, owner, &version.table) }
+    }
+
+    /// Returns the digest by which queries will pin the description.
+    pub fn digest(&self) -> String {
+        digest(self.data.get("table").unwrap_or(&self.data))
     }
 
     /// Checks the service for an existing description or key with this table's name. If the owner has already published

@@ -44,7 +44,11 @@ fn available(descriptions: BTreeMap<String, Value>) -> AvailableTables {
         table: serde_json::from_value(table).unwrap(),
         versions: Vec::new(),
     };
-    AvailableTables { all: descriptions.into_iter().map(described).collect(), rho_budgets: ["privacy".into()].into() }
+    AvailableTables {
+        all: descriptions.into_iter().map(described).collect(),
+        rho_budgets: ["privacy".into()].into(),
+        shapes: tasks::data::key_shapes::SharedShapes::default(),
+    }
 }
 
 /// Gives the first table a column named `person`, with which the templates cannot use SQL.

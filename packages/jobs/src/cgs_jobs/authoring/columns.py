@@ -25,10 +25,11 @@ _DECIMAL = re.compile(r"decimal\(([0-9]{1,2}),([0-9]{1,2})\)")
 
 @dataclass(frozen=True)
 class Column:
-    """A name, and a type as cgs writes it."""
+    """A name, a type as cgs writes it, and the shape of the column's IDs if its owner shares one."""
 
     name: str
     kind: str
+    shape: str | None = None
 
     @property
     def digits(self) -> tuple[int, int] | None:
@@ -44,7 +45,7 @@ class Column:
 
 
 def parse_columns(columns: Iterable[Mapping[str, str]]) -> list[Column]:
-    return [Column(column["name"], column["type"]) for column in columns]
+    return [Column(column["name"], column["type"], column.get("shape")) for column in columns]
 
 
 def connect(*, has_files: bool = False) -> duckdb.DuckDBPyConnection:

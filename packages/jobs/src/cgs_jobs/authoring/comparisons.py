@@ -10,6 +10,9 @@ from .sql_text import SqlText, Token, column_name, using_columns
 
 Node = dict[str, Any]
 
+#: A plan does not name views, so each input's view has an OFFSET of this plus the input's number.
+FIRST_OFFSET = 1 << 40
+
 _EQUALITIES = ("COMPARE_EQUAL", "COMPARE_NOT_DISTINCT_FROM", "COMPARE_IN")
 _INTEGERS = [f"{sign}{size}" for sign in ("", "U") for size in ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "HUGEINT")]
 #: The types within a family can be compared without surprises.
@@ -23,6 +26,7 @@ _FAMILIES = {
     "TIMESTAMP WITH TIME ZONE": "timestamptz",
 }
 _TIME_FAMILIES = {"date", "timestamp", "timestamptz"}
+_CTE = "LOGICAL_MATERIALIZED_CTE"
 #: The operators whose columns are those of their children.
 _KEEP_COLUMNS = {
     f"LOGICAL_{name}"
@@ -37,6 +41,8 @@ class Origin:
     #: The identities of the operators that read the tables, or `None` if they cannot be traced.
     tables: frozenset[int] | None = None
     is_input_column: bool = False
+    #: The number of the input, from 1, and the position of the column whose values these are.
+    column: tuple[int, int] | None = None
 
 
 @dataclass(frozen=True)
@@ -76,6 +82,8 @@ class Comparison:
     is_equality: bool
     #: Whether the comparison follows or precedes an OR, so that DuckDB may never evaluate it.
     is_optional: bool = False
+    #: Whether rows can pass although the comparison is never true, as under NOT or in a list.
+    is_dispensable: bool = False
 
     def offset_in(self, query: list[Token]) -> int:
         """Returns the place in the script, which DuckDB does not record for USING and NATURAL."""
@@ -124,6 +132,10 @@ class Comparison:
 
 
 def comparisons(plan: Node, text: SqlText) -> Iterator[Comparison]:
+    definitions = {one.get("table_index", 0): one for one in _descendants(plan) if one["type"] == _CTE}
+    for reference in _descendants(plan):
+        if reference["type"] == "LOGICAL_CTE_REF" and (found_cte := definitions.get(reference.get("cte_index", 0))):
+            reference["definition"] = found_cte["children"][0]
     for operator in _descendants(plan):
         children = operator.get("children", [])
         for condition in operator.get("conditions", ()):
@@ -182,6 +194,18 @@ def _output(operator: Node) -> tuple[list[Origin], bool]:
             return [Origin(tables, is_null) for is_null in nulls], True
         columns, _ = _columns(children)
         return [_origin(one, children, columns) for one in expressions], True
+    if kind == "LOGICAL_LIMIT" and (number := operator["offset_val"].get("constant_integer", 0) - FIRST_OFFSET) > 0:
+        return [replace(one, column=(number, at)) for at, one in enumerate(_columns(children)[0])], True
+    if kind == "LOGICAL_AGGREGATE_AND_GROUP_BY":
+        columns, _ = _columns(children)
+        groups = (Origin(column=_origin(one, children, columns).column) for one in operator.get("groups", []))
+        return [*groups, *(Origin() for _ in operator.get("expressions", []))], True
+    if kind == "LOGICAL_CTE_REF" and "definition" in operator:
+        definition = operator["definition"]
+        columns, is_complete = definition["output"] = definition.get("output") or _output(definition)
+        return [Origin(column=one.column) for one in columns], is_complete
+    if kind == "LOGICAL_COMPARISON_JOIN" and operator.get("join_type") in ("MARK", "SEMI", "ANTI"):
+        return [Origin(column=one.column) for one in _columns(children[:1])[0]], False
     if kind not in _KEEP_COLUMNS or operator.get("join_type", "INNER") not in (
         "INNER",
         "LEFT",
@@ -197,11 +221,16 @@ def _in_condition(node: Node, text: SqlText) -> Iterator[Comparison]:
     children = node.get("children", [])
     if node["type"].startswith("COMPARE_"):
         for other in children[1:]:
-            yield from _compare(children[0], other, node["type"], text)
+            for found in _compare(children[0], other, node["type"], text):
+                yield replace(found, is_dispensable=len(children) > 2)
     elif node["type"] in ("CONJUNCTION_AND", "CONJUNCTION_OR", "OPERATOR_NOT"):
         for child in children:
             for found in _in_condition(child, text):
-                yield replace(found, is_optional=True) if node["type"] == "CONJUNCTION_OR" else found
+                yield replace(
+                    found,
+                    is_optional=found.is_optional or node["type"] == "CONJUNCTION_OR",
+                    is_dispensable=found.is_dispensable or node["type"] != "CONJUNCTION_AND",
+                )
 
 
 def _compare(left: Node, right: Node, kind: str, text: SqlText) -> Iterator[Comparison]:

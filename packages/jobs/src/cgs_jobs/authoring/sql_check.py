@@ -7,6 +7,7 @@ something unknown, such as a raw file or the rows themselves, gives a note inste
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 import duckdb
@@ -15,7 +16,7 @@ from ..inside.cgs_script_text import identifier
 from ..model import Script
 from ..source_check import Problem
 from .columns import Column, connect
-from .comparisons import comparisons
+from .comparisons import FIRST_OFFSET, Comparison, comparisons
 from .sql_errors import BindError, describe_constant, describe_keys, describe_zones
 from .sql_text import SqlText, Statement, Token, from_spark
 
@@ -32,6 +33,8 @@ _MAX_LINES_SHOWN = 5
 class Findings:
     problems: list[Problem] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    #: The place of each equality between two columns that have shapes, with their names and shapes. cgs compares those.
+    joins: list[dict[str, Any]] = field(default_factory=list)
 
 
 def check_sql(script: Script, tables: Mapping[str, list[Column] | None], duckdb_version: str | None = None) -> Findings:
@@ -73,6 +76,7 @@ class _Binder:
         #: The lines of the unchecked statements, by reason.
         self.skipped: dict[str, set[int]] = {}
         self.key_notes: list[str] = []
+        self.joins: list[dict[str, Any]] = []
 
     def check(self) -> Findings:
         findings = Findings()
@@ -92,19 +96,46 @@ class _Binder:
             noun = "line" if len(lines) == 1 else "lines"
             findings.notes.append(f"The SQL at {noun} {listed} was not fully checked, because {reason}.")
         findings.notes += dict.fromkeys(self.key_notes)
+        findings.problems += self._ambiguous_weekdays()
+        findings.joins = self.joins
         return findings
+
+    def _ambiguous_weekdays(self) -> Iterator[Problem]:
+        """Databases give Sunday the number 0, 1 or 7, so an author can mean another day than the job counts."""
+        names = {"dayofweek", "dow"} if self.is_spark else {"dayofweek", "dow", "weekday"}
+        form = "weekday(day) + 1" if self.is_spark else "isodow(day)"
+        tokens = self.text.tokens
+        for (call, before), (token, after) in zip(pairwise(tokens[:1] * 2 + tokens), pairwise(tokens), strict=False):
+            is_part = call.word in ("extract", "date_part", "datepart") and token.word.strip("'") in names
+            is_alias = before.word in ("with", "recursive", "as") or before.text == ")"
+            if is_part or (token.word in names and after.text == "(" and not is_alias):
+                message = f"databases number {token.text} differently. Use {form}, in which Monday is 1 and Sunday 7"
+                yield Problem(self.script.file_name, self.text.line(token.start), "AmbiguousSql", message)
+
+    def _record_join(self, comparison: Comparison, query: list[Token]) -> None:
+        keys = []
+        for side in (comparison.left, comparison.right):
+            number, position = side.origin.column or (0, 0)
+            table = dict(enumerate(self.inputs, 1)).get(number, "")
+            columns = self.tables.get(table, [])[position : position + 1]
+            keys += [(table, column) for column in columns if column.shape]
+        if comparison.is_equality and not comparison.is_dispensable and len({table for table, _ in keys}) == 2:
+            line = self.text.line(comparison.offset_in(query))
+            named = [(f"{table}.{column.name}", column.shape) for table, column in keys]
+            self.joins.append({"file": self.script.file_name, "line": line, "keys": named})
 
     def _declare(self, name: str, columns: list[Column]) -> bool:
         """Creates an input's view. A nested column gets the type BIT, which no comparison of keys considers."""
+        types = [(column.name, column.sql_type or "BIT") for column in columns]
         try:
-            self._create_empty(f"CREATE VIEW {identifier(name)}", [(c.name, c.sql_type or "BIT") for c in columns])
+            self._create_empty(f"CREATE VIEW {identifier(name)}", types, FIRST_OFFSET + self.inputs.index(name) + 1)
         except duckdb.Error:
             return False
         return True
 
-    def _create_empty(self, head: str, columns: list[tuple[str, str]]) -> None:
+    def _create_empty(self, head: str, columns: list[tuple[str, str]], offset: int = 0) -> None:
         values = ", ".join(f"CAST(NULL AS {sql_type}) AS {identifier(name)}" for name, sql_type in columns)
-        self.connection.execute(f"{head} AS SELECT {values} LIMIT 0")
+        self.connection.execute(f"{head} AS SELECT {values} LIMIT 0 OFFSET {offset}")
 
     def _is_neutral(self, statement: Statement) -> bool:
         if self.is_spark:
@@ -217,6 +248,8 @@ class _Binder:
                 cast = "SELECT " + " AND ".join(f"TRY_CAST($1 AS {kind}) IS NULL" for kind in kinds)
                 if self.connection.execute(cast, [value]).fetchall() == [(True,)]:
                     yield describe_constant(value, other, self.tables), comparison.offset_in(query)
+            else:
+                self._record_join(comparison, query)
 
     def _serialize(self, call: str, sql: str) -> list[dict[str, Any]]:
         """Returns every object in the JSON that a function gives for a statement, the outermost last."""

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use crypto::shell_word;
-use tabular::{FileError, Table, TableWarning, typed::ColumnChoice};
+use tabular::{FileError, Table, TableWarning, typed::QuestionKind};
 use tasks::{
     data::{
         Original,
         provide::CurrentData,
-        table::{self, CheckedTable, Publication, ReadOptions, Tolerance},
+        table::{self, CheckedTable, Publication, ReadOptions, apply_choice},
         tables::{PublishedTable, TableState},
     },
     error::{Result, TaskError, argument, bail, usage},
@@ -100,13 +100,18 @@ pub(super) async fn check(
         }
     };
     for (column, choice) in &args.columns {
-        if !apply(&mut description, column, choice)? {
+        if !apply_choice(&mut description, column, choice)? {
             Box::pin(check_absent(&description, column, &original, current)).await?;
         }
     }
     let offers_widening = published.is_some() && args.queries.description.is_none() && !args.queries.widen;
-    let mut checked = convert(description, offers_widening, args.queries.leave_out, &original, context).await?;
+    let mut checked =
+        convert(description, offers_widening, args.queries.leave_out, &original, current, context).await?;
     print_report(&checked.report.clone().with_warnings(warnings), context);
+    if let Some(shape) = checked.shared_shape().filter(|_| current.known_shapes().previous.is_none()) {
+        let choice = shell_word(&format!("{}=no-shape", checked.description().person.header()));
+        context.note(format!("The parties will see that the IDs look like {shape}, unless you pass --column {choice}"));
+    }
     if published.is_some() {
         table::report_undescribed(checked.description(), &original, context.reporter()).await;
     }
@@ -206,16 +211,6 @@ async fn suggest(
     Ok((description, found.warnings()))
 }
 
-/// Applies a choice to a description, and returns whether that has the column.
-fn apply(description: &mut Table, column: &str, choice: &ColumnChoice) -> Result<bool> {
-    let outcome = description.apply(column, choice);
-    if outcome == Some(false) {
-        return Err(argument!("the choice {choice} does not suit the column {column:?}"));
-    }
-    description.check().map_err(|why| argument!("the choice {choice} for the column {column:?}: {why}"))?;
-    Ok(outcome.is_some())
-}
-
 /// Accepts a choice for a column that the description leaves out. A misspelt name is an error, because a column that the
 /// owner means to remove would be shared.
 async fn check_absent(description: &Table, column: &str, original: &Original, current: &CurrentData) -> Result {
@@ -237,16 +232,21 @@ async fn convert(
     mut offers_widening: bool,
     leaves_out: bool,
     original: &Original,
+    current: &CurrentData,
     context: &Context,
 ) -> Result<CheckedTable> {
-    let tolerance = if leaves_out { Tolerance::Misfits } else { Tolerance::Nothing };
     loop {
-        let checked = CheckedTable::new(description.clone(), original.clone(), tolerance).await?;
+        let checked =
+            CheckedTable::new(description.clone(), original.clone(), current.known_shapes(), leaves_out).await?;
         let is_narrow = match &checked {
             Ok(table) => {
                 (table.report.columns.iter()).any(|column| column.out_of_range + column.folded + column.invalid > 0)
             }
-            Err(why) => matches!(why, FileError::Misfits(_)),
+            Err(FileError::Misfits(misfits)) => {
+                misfits.questions.is_empty()
+                    || misfits.questions.iter().any(|question| question.kind != QuestionKind::KeyShape)
+            }
+            Err(_) => false,
         };
         if is_narrow
             && std::mem::take(&mut offers_widening)
@@ -268,7 +268,7 @@ async fn convert(
             }
             Err(FileError::Misfits(misfits)) if !misfits.questions.is_empty() && confirmation::has_terminal() => {
                 for question in &misfits.questions {
-                    apply(&mut description, &question.column, &ask(question, context)?)?;
+                    apply_choice(&mut description, &question.column, &ask(question, context)?)?;
                 }
             }
             checked => return checked.map_err(|why| table::to_cli_error(why, &original.place(), &original.place())),
