@@ -515,6 +515,44 @@ def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     expect(study.ada.get_by_role("region", name="Tables")).to_contain_text("withdrawn by birch")
 
 
+def test_question_about_a_table_is_answered_once(study: Study) -> None:
+    """A question stops the signature of the first file and of a later one, and its answer holds from then on."""
+    page = study.ada
+    fees = study.directory / "fees.csv"
+
+    def write(age: int, symbols: str) -> None:
+        rows = [f"p{n}@example.com,{age if n % 40 == 0 else 20 + n % 60},{symbols[n % 2]}{n % 9}" for n in range(400)]
+        fees.write_text("\n".join(["email,age,fee", *rows, ""]))
+
+    def replace() -> None:
+        page.get_by_label("Drop a CSV file here").set_input_files(fees)
+        page.get_by_role("radio", name="No. The").check()
+        page.get_by_role("button", name="Replace the file").click()
+
+    write(-99, "$$")
+    page.goto(DATA)
+    page.get_by_label("To add a table").set_input_files(fees)
+    page.get_by_role("button", name="Upload", exact=True).click()
+    page.get_by_role("radio", name="No. The").check()
+    page.get_by_role("button", name="Sign: publish").click()
+    expect(page.get_by_role("alert")).to_contain_text("Answer the questions")
+    page.get_by_role("combobox", name="-99").select_option("age=missing:-99")
+    expect(page.get_by_label("Column choices")).to_have_value("age=missing:-99")
+    page.get_by_role("button", name="Sign: publish").click()
+    expect(page.get_by_text("You have published this table")).to_be_visible()
+
+    write(-99, "$¥")
+    replace()
+    page.get_by_role("combobox", name="currency").select_option("fee=any-unit")
+    expect(page.get_by_label("Column choices")).to_have_value("fee=any-unit")
+    page.get_by_role("radio", name="No. The").check()
+    page.get_by_role("button", name="Sign:").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("fees")
+    replace()
+    expect(page.get_by_role("heading", level=1)).to_have_text("fees")
+    expect(page.get_by_role("alert")).to_be_hidden()
+
+
 def test_folder_of_parts_is_described_with_its_times(study: Study) -> None:
     """The upload keeps the paths, which contain a column."""
     page = study.ada

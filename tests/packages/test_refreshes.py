@@ -132,3 +132,74 @@ def test_d245_name_opens_only_the_newest_run_and_only_a_success_exits_with_0(eve
     ada.run("cgs data provide study mailings.csv")
     release(everybody, "cgs job run study count --wait")
     assert "has not succeeded" in helio.run("cgs result open study count", code=13)
+
+
+def test_d245_name_that_is_another_querys_id_is_refused(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    export(ada, range(9, 11))
+    ada.type("cgs data provide stats mailings.csv --person person --name flyers")
+    (ada.home / "twin.sql").write_text("SELECT count(*) FROM flyers")
+    ada.run("cgs query propose stats twin.sql --rho 0.01 --vote")
+    (ada.home / "twin.json").write_text(json.dumps(ada.json("cgs user-document show stats.twin")["data"]))
+    ada.run("cgs user-document create twin --contract stats --file twin.json")
+    ada.run("cgs user-document propose twin --approver ada --approver birch")
+    for party in (ada, birch):
+        party.type("cgs review stats")
+    assert "twin is ambiguous" in birch.run("cgs query run stats twin", code=2)
+    release(everybody, "cgs query run stats stats.twin --review")
+
+
+def export_households(everybody: Partners) -> None:
+    """Writes 600 households for Ada and 400 of them for Birch, whose system writes the IDs differently."""
+    homes = [f"{n},{n % 3}" for n in range(1, 601)]
+    (everybody["ada"].home / "homes.csv").write_text("\n".join(["household,rooms", *homes, ""]))
+    views = [f"HH-{n:06},{n % 5}" for n in range(1, 401)]
+    (everybody["birch"].home / "views.csv").write_text("\n".join(["household,minutes", *views, ""]))
+    (everybody["birch"].home / "overlap.sql").write_text("SELECT count(*) FROM homes JOIN views USING (household)")
+
+
+def test_d248_query_is_neither_proposed_nor_run_on_keys_that_cannot_match(everybody: Partners) -> None:
+    ada, birch, helio = everybody["ada"], everybody["birch"], everybody[HOST]
+    export_households(everybody)
+    assert "look like 9..." in ada.type("cgs data provide stats homes.csv --person household")
+    provide = "cgs data provide stats views.csv --person household --publish-values"
+    assert "household=integer+prefix:hh-" in birch.run(provide, code=1)
+    birch.type(f"{provide} --column household=shape:hh-099999")
+    assert "like hh-099999" in helio.run("cgs data list stats")
+    assert "would not match" in birch.run("cgs query propose stats overlap.sql --rho 0.05 --vote", code=1)
+
+    birch.run("cgs data provide stats views.csv --column household=integer+prefix:HH-")
+    birch.run("cgs query propose stats overlap.sql --rho 0.05 --vote")
+    ada.type("cgs review stats")
+    birch.run("cgs data provide stats views.csv")
+    release(everybody, "cgs query run stats overlap --review")
+    assert round(helio.json("cgs result open stats overlap")["answer"]["measures"][0]["values"][0], -2) == 400
+
+    (ada.home / "homes.csv").write_text((ada.home / "homes.csv").read_text().replace("\n", "\nC")[:-1])
+    assert "household=integer+prefix:c" in ada.run("cgs data provide stats homes.csv", code=1)
+    ada.run("cgs data provide stats homes.csv --column household=shape:c9...")
+    assert "would not match" in birch.run("cgs query run stats overlap --again", code=5)
+    ada.run("cgs data provide stats homes.csv --column household=no-shape")
+    assert "like c9" not in helio.run("cgs data list stats")
+
+
+def test_d248_refresh_names_exactly_the_jobs_that_it_breaks_and_they_spend_no_run(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    export_households(everybody)
+    ada.type("cgs data provide study homes.csv --share-columns")
+    assert "household=integer+prefix:HH-" in birch.run("cgs data provide study views.csv --share-columns", code=1)
+    birch.type("cgs data provide study views.csv --share-columns --column household=integer+prefix:HH-")
+    (birch.home / "rooms.sql").write_text("SELECT sum(rooms) FROM homes JOIN views USING (household)")
+    for name in ("overlap", "rooms"):
+        birch.run(f"cgs job propose study {name}.sql --runs 1 --later-versions ada/homes --vote")
+    ada.type("cgs review study")
+
+    said = ada.run("cgs data provide study homes.csv --column rooms=removed")
+    assert re.findall(r"(\w+) \(version", said) == ["rooms"]
+    assert "no run was spent" in birch.run("cgs job run study rooms", code=5)
+    ada.run("cgs data provide study homes.csv --column rooms=integer --share-columns")
+    said = ada.run("cgs data provide study homes.csv --column rooms=double")
+    assert re.findall(r"(\w+) \(version.*wrong results", said) == ["rooms"]
+    release(everybody, "cgs job run study rooms --wait")
+    everybody[HOST].run("cgs result open study rooms --to rooms")
+    assert (everybody[HOST].home / "rooms/result.csv").read_text().split()[-1] == "400.0"

@@ -9,9 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from cgs import CgsError, CleanRoom, Consent, ConsentMissing, NotFound, Question, Refused, Unavailable
+from cgs.data import DESCRIPTION_HEADER
 from cgs.testing import FakeCleanRoom
+from cgs.testing import sidecar as testing_sidecar
 
 from answers import room as rooms
+from answers.agreed import digest
 from answers.database import Database
 from answers.figures import encoded
 from answers.room import Room, failure_code, release_time, until_moment
@@ -119,6 +122,25 @@ def test_a_waiting_question_in_a_retired_language_fails_for_free(language: str, 
         run(tmp_path)
         assert (fake.failures, fake.answers, fake.releases) == ({id: "AnalysisNotUnderstood"}, {}, [])
         assert CleanRoom().budgets()[0].left == 40
+
+
+@pytest.mark.parametrize("is_signed", [True, False])
+def test_file_is_read_only_once_its_description_is_signed(
+    is_signed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    serve = testing_sidecar.part_of
+
+    def labelled(*request: Any) -> Any:
+        answer = serve(*request)
+        answer.headers[DESCRIPTION_HEADER] = digest(TABLE if is_signed else {**TABLE, "mostRows": 5})
+        return answer
+
+    monkeypatch.setattr(testing_sidecar, "part_of", labelled)
+    with contract() as fake:
+        id = fake.ask("wards")
+        run(tmp_path)
+        assert fake.failures == ({} if is_signed else {id: "InputReplaced"})
+        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000" if is_signed else "40.000"]
 
 
 def test_a_question_in_another_language_is_left_to_other_workloads(tmp_path: Path) -> None:

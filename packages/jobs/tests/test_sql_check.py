@@ -209,6 +209,55 @@ def test_synthetic_rows_have_the_shared_types_and_survive_a_join_and_a_threshold
         assert len(connection.execute(f"{groups} HAVING count(DISTINCT c.person) >= 20").fetchall()) >= 5
 
 
+SHAPED = {"homes": columns("ward:text home:text:HH-099999"), "visits": columns("home:text:9... visit:text:V999")}
+
+
+@pytest.mark.parametrize(
+    ("text", "count"),
+    [
+        ("FROM homes JOIN visits USING (home)", 1),
+        ("FROM homes h, visits v WHERE h.home = v.home", 1),
+        ("FROM homes WHERE home IN (SELECT home FROM visits)", 1),
+        ("WITH v AS (SELECT home AS k, count(*) FROM visits GROUP BY home) FROM homes LEFT JOIN v ON home = k", 1),
+        ("FROM homes h JOIN visits v ON ltrim(h.home[4:], '0') = v.home", 0),
+        ("FROM homes h JOIN visits v ON h.ward = v.home", 0),
+        ("FROM visits a JOIN visits b ON a.home = b.visit", 0),
+        ("FROM homes h JOIN visits v ON h.home = v.home OR h.ward = v.home", 0),
+        ("FROM homes h JOIN visits v ON v.home IN (h.home, h.ward)", 0),
+    ],
+)
+def test_d248_join_of_unconverted_keys_is_reported_with_their_shapes(text, count):
+    findings = check_sql(Script("sql", text, {}), SHAPED)
+    expected = [("homes.home", "HH-099999"), ("visits.home", "9...")]
+    assert (findings.problems, [sorted(join["keys"]) for join in findings.joins]) == ([], [expected] * count)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_refused"),
+    [
+        ("dayofweek(born)", True),
+        ("WEEKDAY(born)", True),
+        ("extract(dow FROM born)", True),
+        ("date_part('dow', born)", True),
+        ("isodow(born) AS dow", False),
+        ("'dayofweek('", False),
+        ("(WITH weekday(n) AS (SELECT 1) FROM weekday), (FROM (VALUES (1)) dow(n))", False),
+    ],
+)
+def test_weekday_numbers_that_differ_between_databases_are_refused(value, is_refused):
+    problems, _ = check(f"SELECT {value} FROM patients")
+    assert ["Use isodow(day)" in problem for problem in problems] == [True] * is_refused
+
+
+def test_d248_synthetic_keys_follow_their_shapes_and_match_after_a_conversion(tmp_path):
+    keys = columns("a:text:HH-099999 b:integer:9... c:text:9... d:text:aaaa-aaaa e:text:999-99-9999 f:text:AA-999999")
+    write_tables({"t": keys}, tmp_path, {"t": [key.name for key in keys]})
+    with duckdb.connect() as connection:
+        table = connection.read_parquet(str(tmp_path / "t.table.parquet"))
+        assert table.aggregate("count(DISTINCT COLUMNS(*))").fetchall() == [(ROWS,) * 6]
+        assert table.filter("b = 12").fetchall() == [("HH-000012", 12, "12", "0000-0012", "000-00-0012", "HH-000012")]
+
+
 def test_synthetic_rows_have_no_nulls_in_complete_columns(tmp_path):
     shared = [Column("age", "integer"), Column("ward", "text"), Column("tags", "nested")]
     write_tables({"a": shared, "b": shared}, tmp_path, {"a": ["age", "unknown"]})

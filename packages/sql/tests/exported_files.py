@@ -15,6 +15,7 @@ from typing import Any
 Row = dict[str, Any]
 PEOPLE = 240
 QUIRKS = ("outliers", "rare regions", "missing code", "offsets", "labelled total", "unlabelled total", "stray quotes")
+CHANGES = ("missing code", "prefixed IDs", "outliers", "currencies", "new region", "later years")
 
 
 def true_rows(random: Random, quirk: str | None) -> dict[str, list[Row]]:
@@ -40,6 +41,31 @@ def true_rows(random: Random, quirk: str | None) -> dict[str, list[Row]]:
     # A row without any value is a blank line.
     tables = {"customers": customers, "orders": orders}
     return {name: [row for row in rows if any(row.values())] for name, rows in tables.items()}
+
+
+def changed(random: Random, changes: list[str | None]) -> tuple[dict[str, list[Row]], dict[str, list[Row]]]:
+    """Returns a month's true rows, in which people have numbers, and the same rows as their owners now export them."""
+    tables = true_rows(random, None)
+    exported: dict[str, list[Row]] = {name: [] for name in tables}
+    for name, rows in tables.items():
+        for at, row in enumerate(rows):
+            row["email"] = row["email"] and 1000 + int(row["email"].partition("@")[0][1:])
+            for column, value in row.items():
+                if "later years" in changes and isinstance(value, date):
+                    row[column] = value + timedelta(days=800)
+            if name == "customers":
+                row |= {"age": -99} if "missing code" in changes and at % 7 == 0 else {}
+                row |= {"region": "Wien"} if "new region" in changes and at % 4 == 0 else {}
+            elif "outliers" in changes and at < 5:
+                row["amount"] = Decimal("1000000.00")
+            written = {"customer" if column == "email" else column: value for column, value in row.items()}
+            if name == "orders" and "prefixed IDs" in changes and row["email"]:
+                written["customer"] = f"HH-{row['email']:06}"
+            if name == "orders" and "currencies" in changes and at < 40:
+                row["amount"] = Decimal(at)
+                written["amount"] = f"{'$¥'[at % 2]}{at}"
+            exported[name].append(written)
+    return tables, exported
 
 
 def german(amount: Decimal) -> str:

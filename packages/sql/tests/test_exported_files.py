@@ -11,22 +11,25 @@ import json
 import os
 import re
 import subprocess
+import sys
 from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
 from random import Random
+from typing import Any
 
 import duckdb
 import pytest
 from answers.database import Database
 from answers.people_3.queries import KEY_BYTES, exact
 from answers.tables import Table
-from exported_files import QUIRKS, STYLES, Row, save, true_rows
+from exported_files import CHANGES, QUIRKS, STYLES, Row, changed, save, true_rows
 
 from cgs_sql.equality import Comparison
 from cgs_sql.translation import Translation
 
 FIRST = int(os.environ.get("FROM", "0"))
+SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", str(len(STYLES)))))
 COLUMNS = {
     "customers": "email VARCHAR, region VARCHAR, plan VARCHAR, age BIGINT, joined TIMESTAMP",
     "orders": "email VARCHAR, sold TIMESTAMP, due DATE, amount DECIMAL(18, 2)",
@@ -50,6 +53,15 @@ QUESTIONS = {
 }
 """The option that a table for queries must ask for."""
 REFUSALS = {"labelled total": "drop-totals", "unlabelled total": "keep-totals", "stray quotes": "unquoted"}
+ANSWERS = {
+    ("missing code", "customers"): "age=missing:-99",
+    ("prefixed IDs", "orders"): "customer=integer+prefix:HH-",
+    ("outliers", "orders"): "amount=range:-5000..1000000",
+    ("currencies", "orders"): "amount=any-unit",
+}
+"""The choice without which the first refresh after a change fails. Only a table for queries has ranges."""
+BUDGET = ("--budget", "privacy of people: rho 1")
+SERVE = "import json, os, sys; print(json.dumps(dict(os.environ)), flush=True); sys.stdin.read()"
 PROVIDE_AND_OPEN = """
 name=$1
 shift
@@ -59,11 +71,11 @@ shift
 """
 
 
-def cgs(directory: Path, *words: str | Path, refusal: str | None = None) -> bytes:
+def cgs(directory: Path, *words: str | Path, refusal: str | None = None, service: dict | None = None) -> bytes:
     """Runs cgs, which must succeed unless the text of its `refusal` is given."""
     # All tests share the environments of jobs.
     target = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).parents[3] / "target")
-    settings = {"XDG_DATA_HOME": str(target / "data"), "CGS_PROFILE_DIR": str(directory)}
+    settings = {"XDG_DATA_HOME": str(target / "data"), "CGS_PROFILE_DIR": str(directory)} | (service or {})
     command = [os.environ["CGS_BIN"], *words]
     done = subprocess.run(command, cwd=directory, env=os.environ | settings, capture_output=True, check=False)
     said = done.stderr.decode()
@@ -114,7 +126,7 @@ def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iter
         description.write_bytes(cgs(directory, "table", "describe", path, "--data", f"ada/{name}", *reading))
         if quirk == "offsets":
             state_zone(description)
-        dev = ["dev", "--budget", "privacy of people: rho 1", "--", "sh", "-ec", PROVIDE_AND_OPEN, "sh", name]
+        dev = ["dev", *BUDGET, "--", "sh", "-ec", PROVIDE_AND_OPEN, "sh", name]
         if options:
             cgs(directory, *dev, path, refusal=options[-1])
         cgs(directory, *dev, path, *options)
@@ -122,23 +134,26 @@ def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iter
         yield Table.of(name, signed), directory / f"{name}.rows"
 
 
-def check_queries(tables: dict[str, list[Row]], files: dict[str, Path], quirk: str | None, directory: Path) -> None:
-    # The description that the owner signs declares the code as missing.
-    tables = tables | {"customers": [row | {"age": None} if row["age"] == -99 else row for row in tables["customers"]]}
+def check_queries(tables: dict[str, list[Row]], provided: Iterator[tuple[Table, Path]], directory: Path, key: str) -> None:
     described = {}
     with Database(directory, memory=256 << 20, threads=1) as database:
-        for table, path in imported(files, quirk, directory):
+        for table, path in provided:
             described[table.name] = table
             with path.open("rb") as rows:
                 database.load(table, rows)
         for sql, expected in zip(QUERIES, truth(tables, list(QUERIES)), strict=True):
-            translation = Translation(sql, described, {})
+            translation = Translation(sql.replace("email", key), described, {})
             plan, output = translation.uncut, translation.analysis.columns[0]
             result = exact(database, plan, key=bytes(KEY_BYTES), seconds=60)
             Comparison(translation.analysis, plan, result).check_figures([expected], {output: 0})
 
 
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + int(os.environ.get("SEEDS", str(len(STYLES))))))
+def without_code(tables: dict[str, list[Row]]) -> dict[str, list[Row]]:
+    """Returns the rows as they are once their owner has declared the code as missing."""
+    return tables | {"customers": [row | {"age": None} if row["age"] == -99 else row for row in tables["customers"]]}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
 def test_exported_files_give_true_figures_or_say_why_not(seed: int, tmp_path: Path) -> None:
     """Any eight consecutive seeds have each style, and the first 64 combine each style with each quirk."""
     styles = list(STYLES)
@@ -151,4 +166,58 @@ def test_exported_files_give_true_figures_or_say_why_not(seed: int, tmp_path: Pa
     tables = true_rows(random, quirk)
     files = {name: save(name, rows, STYLES[names[name]], quirk, tmp_path) for name, rows in tables.items()}
     check_job(tables, files, quirk, tmp_path)
-    check_queries(tables, files, quirk, tmp_path)
+    check_queries(without_code(tables), imported(files, quirk, tmp_path), tmp_path, "email")
+
+
+@pytest.fixture
+def service(purpose: str, tmp_path: Path) -> Iterator[dict[str, str]]:
+    """Yields the environment of a contract for jobs or for queries."""
+    command = [os.environ["CGS_BIN"], "dev", *BUDGET * (purpose == "queries"), "--", sys.executable, "-c", SERVE]
+    with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as dev:
+        yield json.loads(dev.stdout.readline())
+
+
+def newest_tables(directory: Path, service: dict[str, str]) -> Iterator[tuple[Table, Path]]:
+    def show(*words: str) -> Any:
+        return json.loads(cgs(directory, "--profile", "ada", *words, "--output", "json", service=service))
+
+    for table in show("table", "list", "trial"):
+        signed = show("user-document", "show", table["versions"][-1]["document"])["data"]["table"]
+        yield Table.of(table["name"], signed), directory / f"{table['name']}.rows"
+
+
+def check_stored(tables: dict[str, list[Row]], directory: Path) -> None:
+    """Runs the queries in DuckDB on the files that a job would read."""
+    with duckdb.connect() as database:
+        for name in tables:
+            database.read_parquet(str(directory / f"{name}.rows")).create_view(name)
+        figures = [database.execute(sql.replace("email", "customer")).fetchall()[0] for sql in QUERIES]
+    assert figures == truth(tables, list(QUERIES))
+
+
+@pytest.mark.parametrize("purpose", ["jobs", "queries"])
+@pytest.mark.parametrize("seed", SEEDS[::2])
+def test_monthly_refreshes_give_true_figures_or_ask_once(seed: int, purpose: str, service: dict, tmp_path: Path) -> None:
+    """Each of three refreshes brings a change that lasts. Any two consecutive cases have every change."""
+    random = Random(seed)
+    styles = {name: STYLES[random.choice(list(STYLES))] for name in COLUMNS}
+    changes = [None, *random.sample(CHANGES[seed // 2 % 2 :: 2], 3)]
+    print(styles, changes)
+    options = ["--publish-values", "--person", "customer"] if purpose == "queries" else ["--table"]
+    for month, change in enumerate(changes):
+        tables, exported = changed(random, changes[: month + 1])
+        for name, rows in exported.items():
+            path = save(name, rows, styles[name], None, tmp_path)
+            provide = ["--profile", "ada", "data", "provide", "trial", path, "--to", service["CGS_DATA_DIR"], *options]
+            answer = ANSWERS.get((change, name)) if (change, purpose) != ("outliers", "jobs") else None
+            if answer:
+                cgs(tmp_path, *provide, refusal=answer.partition("=")[0], service=service)
+            cgs(tmp_path, *provide, *["--column", answer] * bool(answer), service=service)
+            opened = cgs(tmp_path, "data", "open", f"ada/{name}", "--to", "-", service=service)
+            (tmp_path / f"{name}.rows").write_bytes(opened)
+        if purpose == "jobs":
+            check_stored(without_code(tables), tmp_path)
+            continue
+        options = ["--publish-values", "--widen"]
+        provided = newest_tables(tmp_path, service)
+        check_queries(without_code(tables), provided, tmp_path, "customer")
