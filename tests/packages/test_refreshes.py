@@ -25,7 +25,7 @@ QUERIES = {
 def everybody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Partners]:
     with partners(tmp_path_factory.mktemp("refreshes")) as all_of_them:
         all_of_them.found("ada", "birch")
-        all_of_them["ada"].delivers = True
+        all_of_them["ada"].delivers = all_of_them["birch"].delivers = True
         for contract, purpose in (("study", "jobs"), ("stats", "queries")):
             all_of_them.propose(contract, purpose)
             for owner in ("ada", "birch"):
@@ -166,7 +166,7 @@ def test_d248_query_is_neither_proposed_nor_run_on_keys_that_cannot_match(everyb
     assert "household=integer+prefix:hh-" in birch.run(provide, code=1)
     birch.type(f"{provide} --column household=shape:hh-099999")
     assert "like hh-099999" in helio.run("cgs data list stats")
-    assert "would not match" in birch.run("cgs query propose stats overlap.sql --rho 0.05 --vote", code=1)
+    assert "integer+prefix:hh-" in birch.run("cgs query propose stats overlap.sql --rho 0.05 --vote", code=1)
 
     birch.run("cgs data provide stats views.csv --column household=integer+prefix:HH-")
     birch.run("cgs query propose stats overlap.sql --rho 0.05 --vote")
@@ -179,7 +179,7 @@ def test_d248_query_is_neither_proposed_nor_run_on_keys_that_cannot_match(everyb
     assert "household=integer+prefix:c" in ada.run("cgs data provide stats homes.csv", code=1)
     ada.run("cgs data provide stats homes.csv --column household=shape:c9...")
     assert "would not match" in birch.run("cgs query run stats overlap --again", code=5)
-    ada.run("cgs data provide stats homes.csv --column household=no-shape")
+    ada.run("cgs data provide stats homes.csv --column household=no-shape+shape:any")
     assert "like c9" not in helio.run("cgs data list stats")
 
 

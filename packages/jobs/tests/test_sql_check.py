@@ -209,7 +209,7 @@ def test_synthetic_rows_have_the_shared_types_and_survive_a_join_and_a_threshold
         assert len(connection.execute(f"{groups} HAVING count(DISTINCT c.person) >= 20").fetchall()) >= 5
 
 
-SHAPED = {"homes": columns("ward:text home:text:HH-099999"), "visits": columns("home:text:9... visit:text:V999")}
+SHAPED = {"homes": columns("ward:text home:text:HH-099999 zip:text:09999"), "visits": columns("home:text:9... visit:text:V999")}
 
 
 @pytest.mark.parametrize(
@@ -219,6 +219,8 @@ SHAPED = {"homes": columns("ward:text home:text:HH-099999"), "visits": columns("
         ("FROM homes h, visits v WHERE h.home = v.home", 1),
         ("FROM homes WHERE home IN (SELECT home FROM visits)", 1),
         ("WITH v AS (SELECT home AS k, count(*) FROM visits GROUP BY home) FROM homes LEFT JOIN v ON home = k", 1),
+        ("FROM homes h JOIN visits v ON TRY_CAST(h.home AS BIGINT) = v.home::BIGINT", 1),
+        ("FROM homes h JOIN visits v ON h.zip::BIGINT = v.home::BIGINT", 0),
         ("FROM homes h JOIN visits v ON ltrim(h.home[4:], '0') = v.home", 0),
         ("FROM homes h JOIN visits v ON h.ward = v.home", 0),
         ("FROM visits a JOIN visits b ON a.home = b.visit", 0),

@@ -11,6 +11,8 @@ use crate::{MIN_PEOPLE, values::is_digits};
 const SAMPLE_SIZE: usize = 2000;
 /// The share of the IDs that must have a shape.
 const MIN_PERCENT: usize = 90;
+/// The share from which the other IDs raise no question.
+const WHOLE_PERCENT: usize = 99;
 const MAX_CHARS: usize = 80;
 /// Ends a shape whose numbers can be longer.
 const OPEN_END: &str = "...";
@@ -19,7 +21,12 @@ const ANY: &str = "any";
 /// What nearly all IDs of a column have in common. `9` is a digit, `0` starts a number that is padded with zeros, and
 /// `A` and `a` are letters or digits. A prefix that the IDs share appears as it is.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
-pub struct KeyShape(String);
+#[display("{text}")]
+pub struct KeyShape {
+    text: String,
+    /// Whether enough IDs lack the shape to change a figure. Only their owner knows this.
+    pub(crate) is_partial: bool,
+}
 
 impl FromStr for KeyShape {
     type Err = ();
@@ -27,18 +34,22 @@ impl FromStr for KeyShape {
     fn from_str(text: &str) -> Result<Self, ()> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:# ".contains(&byte);
         let is_valid = (1..=MAX_CHARS).contains(&text.len()) && text.bytes().all(is_allowed);
-        is_valid.then(|| Self(text.to_owned())).ok_or(())
+        is_valid.then(|| Self::new(text)).ok_or(())
     }
 }
 
 impl KeyShape {
+    fn new(text: impl Into<String>) -> Self {
+        Self { text: text.into(), is_partial: false }
+    }
+
     /// Returns the value for IDs that have no common shape, which is never shared. As an answer, it accepts any IDs.
     pub(crate) fn any() -> Self {
-        Self(ANY.to_owned())
+        Self::new(ANY)
     }
 
     pub(crate) fn is_any(&self) -> bool {
-        self.0 == ANY
+        self.text == ANY
     }
 
     /// Returns whether IDs of the two shapes can be written alike.
@@ -62,11 +73,6 @@ impl KeyShape {
             && short.pattern().bytes().zip(long.pattern().bytes()).all(is_alike)
     }
 
-    /// Says why IDs of two shapes that do not agree cannot be joined. Each shape follows the name of its column.
-    pub fn describe_conflict((name, shape): (&str, &Self), (other_name, other): (&str, &Self)) -> String {
-        format!("the IDs in {name} look like {shape} and those in {other_name} like {other}, so they would not match")
-    }
-
     /// Returns the text before the number, if the IDs have that form.
     pub(crate) fn prefix(&self) -> Option<&str> {
         split_number(self.pattern()).map(|(prefix, _)| prefix)
@@ -74,8 +80,8 @@ impl KeyShape {
 
     /// Returns the shape of the numbers without the prefix, with and without their leading zeros.
     pub(crate) fn numbers(&self) -> Option<[Self; 2]> {
-        let padded = Self(self.0.strip_prefix(self.prefix()?)?.to_owned());
-        let bare = if self.is_padded() { Self(format!("9{OPEN_END}")) } else { padded.clone() };
+        let padded = Self::new(self.text.strip_prefix(self.prefix()?)?);
+        let bare = if self.is_padded() { Self::new(format!("9{OPEN_END}")) } else { padded.clone() };
         Some([padded, bare])
     }
 
@@ -84,11 +90,11 @@ impl KeyShape {
     }
 
     fn is_open(&self) -> bool {
-        self.0.ends_with(OPEN_END)
+        self.text.ends_with(OPEN_END)
     }
 
     fn pattern(&self) -> &str {
-        self.0.strip_suffix(OPEN_END).unwrap_or(&self.0)
+        self.text.strip_suffix(OPEN_END).unwrap_or(&self.text)
     }
 }
 
@@ -126,15 +132,20 @@ impl ShapeCensus {
     /// Returns `None` if the IDs are so few that a shape would reveal them. `stored` returns an ID as it is compared.
     pub(crate) fn shape(&self, stored: fn(&str) -> &str) -> Option<KeyShape> {
         let ids: Vec<&str> = self.sample.values().map(|id| stored(id)).collect();
-        let shape = numbered_shape(&ids).or_else(|| fixed_shape(&ids));
-        (ids.len() >= MIN_PEOPLE).then(|| shape.and_then(|shape| shape.parse().ok()).unwrap_or_else(KeyShape::any))
+        let shape_of = |percent| numbered_shape(&ids, percent).or_else(|| fixed_shape(&ids, percent))?.parse().ok();
+        let shape = shape_of(MIN_PERCENT).unwrap_or_else(KeyShape::any);
+        (ids.len() >= MIN_PEOPLE).then(|| KeyShape { is_partial: shape_of(WHOLE_PERCENT).is_none(), ..shape })
     }
 }
 
-/// Returns the key that nearly all `ids` have, and those IDs.
-fn majority<'a>(ids: &[&'a str], key: impl Fn(&str) -> Option<String>) -> Option<(String, Vec<&'a str>)> {
+/// Returns the key that this `percent` of the `ids` have, and those IDs.
+fn majority<'a>(
+    ids: &[&'a str],
+    percent: usize,
+    key: impl Fn(&str) -> Option<String>,
+) -> Option<(String, Vec<&'a str>)> {
     let groups = ids.iter().filter_map(|id| Some((key(id)?, *id))).into_group_map();
-    groups.into_iter().find(|(_, group)| group.len() * 100 >= ids.len() * MIN_PERCENT)
+    groups.into_iter().find(|(_, group)| group.len() * 100 >= ids.len() * percent)
 }
 
 fn class(character: char) -> char {
@@ -146,9 +157,9 @@ fn class(character: char) -> char {
     }
 }
 
-fn numbered_shape(ids: &[&str]) -> Option<String> {
-    let (prefix, ids) = majority(ids, |id| Some(split_number(id)?.0.to_owned()))
-        .or_else(|| majority(ids, |id| Some(split_number(id)?.0.chars().map(class).collect())))?;
+fn numbered_shape(ids: &[&str], percent: usize) -> Option<String> {
+    let (prefix, ids) = majority(ids, percent, |id| Some(split_number(id)?.0.to_owned()))
+        .or_else(|| majority(ids, percent, |id| Some(split_number(id)?.0.chars().map(class).collect())))?;
     let numbers = ids.iter().filter_map(|id| id.get(prefix.len()..));
     // The shortest and the longest percent can be test entries or mistakes.
     let lengths = numbers.clone().map(str::len).sorted().collect_vec();
@@ -160,8 +171,8 @@ fn numbered_shape(ids: &[&str]) -> Option<String> {
     Some(format!("{prefix}{first}{}{}", "9".repeat(least - 1), if most > least { OPEN_END } else { "" }))
 }
 
-fn fixed_shape(ids: &[&str]) -> Option<String> {
-    let (layout, ids) = majority(ids, |id| Some(id.replace(|c: char| c.is_ascii_alphanumeric(), "9")))?;
+fn fixed_shape(ids: &[&str], percent: usize) -> Option<String> {
+    let (layout, ids) = majority(ids, percent, |id| Some(id.replace(|c: char| c.is_ascii_alphanumeric(), "9")))?;
     let class_at = |(at, sign): (usize, char)| {
         let is_common = |is_in_class: fn(&u8) -> bool| {
             let others = ids.iter().filter(|id| !id.as_bytes().get(at).is_some_and(is_in_class)).count();

@@ -227,3 +227,12 @@ impl Table {
         Some(rest.is_empty())
     }
 }
+
+impl Column {
+    /// Returns the codes of a proposed column that need no question. Whether a number stands for a missing value is for
+    /// the owner to say.
+    pub fn certain_missing_codes(&self) -> impl Iterator<Item = &str> {
+        let has_numbers = matches!(self, Self::Integer { .. });
+        self.missing_codes().iter().map(String::as_str).filter(move |code| !has_numbers || code.parse::<i64>().is_err())
+    }
+}

@@ -19,32 +19,63 @@ pub struct KnownShapes {
 impl KnownShapes {
     /// Returns the question about the IDs in `column`, unless they are as before or as the owner has confirmed.
     pub(super) fn question(&self, column: &str, own: &KeyShape, answers: &ColumnChoice) -> Option<Question> {
-        let agrees = |shape: &KeyShape| !own.is_any() && shape.agrees(own);
+        let is_mixed = own.is_any() || own.is_partial;
+        let agrees = |shape: &KeyShape| !is_mixed && shape.agrees(own);
         if self.previous.iter().chain(&answers.shape).any(|settled| settled.is_any() || agrees(settled)) {
             return None;
         }
         let is_reshaped = answers.prefix.is_some() || answers.kind == Some(ValueType::Integer.into());
-        let previous = self.previous.as_ref().filter(|_| own.is_any() || (self.others.is_empty() && !is_reshaped));
+        let previous = self.previous.as_ref().filter(|_| is_mixed || (self.others.is_empty() && !is_reshaped));
         let others = self.others.iter().map(|(table, shape)| (table.as_str(), shape));
         let (table, rival) =
             others.chain(previous.map(|shape| ("the previous file", shape))).find(|(_, shape)| !agrees(shape))?;
         // An answer can be public.
-        let keep = ColumnChoice::confirming(if answers.has(Flag::NoShape) { KeyShape::any() } else { own.clone() });
+        let keep = ColumnChoice::confirming(if is_mixed || answers.has(Flag::NoShape) {
+            KeyShape::any()
+        } else {
+            own.clone()
+        });
         let keep = (keep, "Keep the IDs. The other table must change, or the two are not joined by them.".to_owned());
         Some(Question {
             kind: QuestionKind::KeyShape,
             column: column.to_owned(),
             part: None,
             line: 0,
-            explanation: if own.is_any() {
+            explanation: if is_mixed {
                 format!(
-                    "The IDs are written in several ways, but those in {table} look like {rival}, so some would not match."
+                    "The IDs are written in several ways, but those in {table} look like {rival}, so some would not match. \
+                     Correct the file, unless this is intended."
                 )
             } else {
                 format!("The IDs look like {own}, but those in {table} like {rival}, so they would not match.")
             },
-            choices: removal(own, rival).into_iter().chain([keep]).collect(),
+            choices: removal(own, rival)
+                .into_iter()
+                .filter(|_| !is_mixed || answers.prefix.is_none())
+                .chain([keep])
+                .collect(),
         })
+    }
+}
+
+impl KeyShape {
+    /// Says why IDs of two shapes that do not agree cannot be joined, and what their owners can do. Each shape follows
+    /// the name of its column or table.
+    pub fn describe_conflict(first: (&str, &Self), second: (&str, &Self)) -> String {
+        let removals = [(first, second), (second, first)].into_iter();
+        let removals = removals.filter_map(|((name, own), (_, rival))| Some((name, removal(own, rival)?.0)));
+        let remedy = removals.min_by_key(|(_, choice)| choice.shape.is_some()).map(|(name, choice)| {
+            format!(" The owner of {name} can provide it again with the choice {choice} for these IDs.")
+        });
+        format!(
+            "the IDs in {} look like {} and those in {} like {}, so they would not match.{} If the IDs are right, an \
+             owner chooses no-shape",
+            first.0,
+            first.1,
+            second.0,
+            second.1,
+            remedy.unwrap_or_default()
+        )
     }
 }
 
@@ -94,6 +125,15 @@ mod tests {
         ] {
             let expected = removal.map(str::to_owned).into_iter().chain([format!("shape:{own}")]).collect();
             assert_eq!(choices(own, "", other, ""), Some(expected), "{own} {other}");
+        }
+    }
+
+    #[test]
+    fn conflict_names_the_choice_that_ends_it() {
+        for (other, choice) in [("999...", "integer+prefix:HH-"), ("099999", "text+prefix:HH-")] {
+            let said =
+                KeyShape::describe_conflict(("a", &other.parse().unwrap()), ("b", &"HH-099999".parse().unwrap()));
+            assert!(said.contains(&format!("owner of b can provide it again with the choice {choice} ")), "{said}");
         }
     }
 

@@ -139,6 +139,28 @@ fn d248_owner_who_declines_shares_no_shape_in_later_files_either() {
 }
 
 #[test]
+fn d248_refresh_asks_if_more_than_one_percent_of_the_ids_have_another_form() {
+    let known = KnownShapes { previous: "HH-099999".parse().ok(), others: Vec::new() };
+    let options = Options { shapes: [("household".to_owned(), known)].into(), ..Options::default() };
+    let file = households(|number| format!("HH-{number:06}"));
+    assert!(plan(&upload(file.replacen("HH-", "HH", 10)), &options).is_ok());
+    for count in [30, 1000] {
+        let [question] = questions(refusal(file.replacen("HH-", "HH", count), &options)).try_into().unwrap();
+        assert_eq!(question.choices.last().unwrap().0.to_string(), "shape:any");
+    }
+}
+
+#[test]
+fn d248_confirmation_ends_when_the_ids_are_read_or_shared_differently() {
+    let file = households(|number| format!("HH-{number:06}"));
+    let known = |options| Options { shapes: [("household".to_owned(), plain_numbers())].into(), ..options };
+    let first = plan(&upload(&file), &known(choices("household=shape:HH-099999"))).unwrap();
+    for (choice, asks) in [("", false), ("household=prefix:X", true), ("household=no-shape", true)] {
+        assert_eq!(plan(&upload(&file), &known(after(&first, choice))).is_err(), asks, "{choice}");
+    }
+}
+
+#[test]
 fn d248_placeholder_id_stays_missing_without_its_prefix() {
     let imported = import("id,v\nHH-07,1\nHH-99,2\n", &choices("id=integer+prefix:HH-+missing:HH-99"));
     assert_eq!(imported, "id integer, v integer / 7|1 / ~|2");

@@ -53,7 +53,3 @@ impl SharedShapes {
         Some(KeyShape::describe_conflict((first.0, &first.1), (second.0, &second.1)))
     }
 }
-
-/// What the owners can do about keys that would not match.
-pub(crate) const REMEDY: &str = "An owner can provide its table again with a column choice such as \
-    ID=integer+prefix:HH-, which removes a prefix and leading zeros, or with ID=no-shape if the IDs are right";

@@ -81,7 +81,8 @@ impl CheckedTable {
                 return Ok(Err(FileError::Misfits(open)));
             }
             let rows = (output.finish().map_err(&unwritable)?, key);
-            let keeps_shape = description.shared_shape(&report) == known.previous.as_ref();
+            let keeps_shape = description.shared_shape(&report).map(ToString::to_string)
+                == known.previous.as_ref().map(ToString::to_string);
             Ok(Ok(Self { description, original, rows, report, keeps_key: false, keeps_shape, gives_consent: false }))
         })
         .await

@@ -15,7 +15,6 @@ use tabular::KeyShape;
 use text_diff::one_line;
 
 use crate::{
-    data::key_shapes::REMEDY,
     error::{Result, TaskError, bail, usage},
     jobs::{
         EnvironmentChoice, InputColumns, JobOptions, JobRefusal, Lock, PreparedJob, Script,
@@ -62,7 +61,7 @@ impl Join {
             file: self.file,
             line: Some(self.line),
             code: INVALID_SQL.to_owned(),
-            message: format!("{conflict}. {REMEDY}. Otherwise, convert one key in the join"),
+            message: format!("{conflict}. You can also convert one key in the join"),
         })
     }
 }

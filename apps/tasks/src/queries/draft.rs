@@ -8,7 +8,6 @@ use super::{
     tables::{AvailableTables, DescribedTable, pins},
 };
 use crate::{
-    data::key_shapes::REMEDY,
     jobs::join,
     queries::answers::{Language, QueryText},
 };
@@ -86,7 +85,7 @@ fn check_used(tables: &AvailableTables, used: &[&DescribedTable]) -> Result<(), 
         ));
     }
     if let Some(conflict) = tables.shapes.conflict(used.iter().copied()) {
-        return Err(format!("The tables cannot be joined, because {conflict}. {REMEDY}."));
+        return Err(format!("The tables cannot be joined, because {conflict}."));
     }
     match used.iter().find(|table| !tables.rho_budgets.contains(&table.table.budget)) {
         None => Ok(()),

@@ -10,7 +10,7 @@ use strict_input::amount::Amount;
 
 use crate::{
     batches::fetch_all,
-    data::key_shapes::{REMEDY, SharedShapes},
+    data::key_shapes::SharedShapes,
     data::tables::{self, PublishedTable, data_name, is_withdrawn},
     queries::DescribedTable,
     queries::{
@@ -106,7 +106,7 @@ impl RunPlan {
     pub fn check_current(&self) -> client::Result<()> {
         let changes = crate::format_list(&self.changes);
         let message = match &self.conflict {
-            Some(conflict) => format!("The query's tables cannot be joined, because {conflict}. {REMEDY}."),
+            Some(conflict) => format!("The query's tables cannot be joined, because {conflict}."),
             None if changes.is_empty() => return Ok(()),
             None => format!("The query no longer fits its tables, because {changes}. Propose it again."),
         };

@@ -270,7 +270,11 @@ mod tests {
             let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
             let mut fields = TableFields::new(&found, "a.csv", &[]);
             fields.budget = "privacy".into();
-            assert_eq!(fields.table("ada").ok(), found.table("ada/a", "privacy"));
+            let mut expected = found.table("ada/a", "privacy").unwrap();
+            // The owner is asked about -99.
+            expected.apply("dose", &"keep:-99".parse().unwrap());
+            expected.answers.clear();
+            assert_eq!(fields.table("ada"), Ok(expected));
         }
     }
 

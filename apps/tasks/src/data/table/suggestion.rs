@@ -58,10 +58,10 @@ pub async fn suggest(
     let data = format!("{}/{name}", owner_name(&service.members().await?, me));
     let table = found.table(&data, &budget.name);
     let mut table = table.ok_or_else(|| unknown_person_error(&found, &original.place()))?;
-    // Whether a number stands for a missing value is a question for the owner, which the conversion raises.
     for column in table.columns.values_mut() {
+        let certain = column.certain_missing_codes().map(str::to_owned).collect();
         if let Column::Integer { missing, .. } = column {
-            missing.retain(|code| code.parse::<i64>().is_err());
+            *missing = certain;
         }
     }
     table.check().map_err(|why| usage!("{}: {why}", original.place()))?;

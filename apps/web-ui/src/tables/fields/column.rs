@@ -84,7 +84,7 @@ impl ColumnFields {
             time_zone: String::new(),
             has_time: found.values.as_ref().is_ok_and(Column::has_time),
             is_open_ended: found.values.as_ref().is_ok_and(Column::is_open_ended),
-            missing: found.values.as_ref().map_or(&[][..], Column::missing_codes).join("; "),
+            missing: found.values.iter().flat_map(Column::certain_missing_codes).collect::<Vec<_>>().join("; "),
             found: found.clone(),
         };
         match &found.values {

@@ -43,6 +43,11 @@ class Origin:
     is_input_column: bool = False
     #: The number of the input, from 1, and the position of the column whose values these are.
     column: tuple[int, int] | None = None
+    #: Whether those values have been cast to another type.
+    is_cast: bool = False
+
+    def without_tables(self) -> "Origin":
+        return Origin(column=self.column, is_cast=self.is_cast)
 
 
 @dataclass(frozen=True)
@@ -166,7 +171,9 @@ def _origin(expression: Node, sources: list[Node], columns: list[Origin]) -> Ori
         if expression["type"] == "BOUND_REF":
             return columns[indexes[0]]
         tables = [known for index in indexes if (known := columns[index].tables) is not None]
-        return Origin(frozenset().union(*tables) if len(tables) == len(indexes) else None)
+        origin = Origin(frozenset().union(*tables) if len(tables) == len(indexes) else None)
+        is_cast = expression["type"] == "OPERATOR_CAST" and expression["children"][0]["type"] == "BOUND_REF"
+        return replace(origin, column=columns[indexes[0]].column, is_cast=True) if is_cast else origin
     operators = [operator for source in sources for operator in _descendants(source)]
     leaves = [operator for operator in operators if not operator.get("children")]
     return Origin(frozenset([id(leaves[0])]) if len(leaves) == 1 else None)
@@ -198,14 +205,14 @@ def _output(operator: Node) -> tuple[list[Origin], bool]:
         return [replace(one, column=(number, at)) for at, one in enumerate(_columns(children)[0])], True
     if kind == "LOGICAL_AGGREGATE_AND_GROUP_BY":
         columns, _ = _columns(children)
-        groups = (Origin(column=_origin(one, children, columns).column) for one in operator.get("groups", []))
+        groups = (_origin(one, children, columns).without_tables() for one in operator.get("groups", []))
         return [*groups, *(Origin() for _ in operator.get("expressions", []))], True
     if kind == "LOGICAL_CTE_REF" and "definition" in operator:
         definition = operator["definition"]
         columns, is_complete = definition["output"] = definition.get("output") or _output(definition)
-        return [Origin(column=one.column) for one in columns], is_complete
+        return [one.without_tables() for one in columns], is_complete
     if kind == "LOGICAL_COMPARISON_JOIN" and operator.get("join_type") in ("MARK", "SEMI", "ANTI"):
-        return [Origin(column=one.column) for one in _columns(children[:1])[0]], False
+        return [one.without_tables() for one in _columns(children[:1])[0]], False
     if kind not in _KEEP_COLUMNS or operator.get("join_type", "INNER") not in (
         "INNER",
         "LEFT",

@@ -118,7 +118,8 @@ class _Binder:
             number, position = side.origin.column or (0, 0)
             table = dict(enumerate(self.inputs, 1)).get(number, "")
             columns = self.tables.get(table, [])[position : position + 1]
-            keys += [(table, column) for column in columns if column.shape]
+            # A cast removes leading zeros, but not a prefix.
+            keys += [(table, one) for one in columns if one.shape and not (side.origin.is_cast and one.shape[0] == "0")]
         if comparison.is_equality and not comparison.is_dispensable and len({table for table, _ in keys}) == 2:
             line = self.text.line(comparison.offset_in(query))
             named = [(f"{table}.{column.name}", column.shape) for table, column in keys]
@@ -248,8 +249,7 @@ class _Binder:
                 cast = "SELECT " + " AND ".join(f"TRY_CAST($1 AS {kind}) IS NULL" for kind in kinds)
                 if self.connection.execute(cast, [value]).fetchall() == [(True,)]:
                     yield describe_constant(value, other, self.tables), comparison.offset_in(query)
-            else:
-                self._record_join(comparison, query)
+            self._record_join(comparison, query)
 
     def _serialize(self, call: str, sql: str) -> list[dict[str, Any]]:
         """Returns every object in the JSON that a function gives for a statement, the outermost last."""

@@ -222,7 +222,7 @@ async fn check_absent(description: &Table, column: &str, original: &Original, cu
     if others.iter().any(|other| other.eq_ignore_ascii_case(column)) {
         return Ok(());
     }
-    let names: Vec<&String> = description.columns.keys().collect();
+    let names: Vec<&String> = std::iter::once(&description.person.column).chain(description.columns.keys()).collect();
     Err(argument!("--column: the table has no column {column:?}. Its columns are {names:?}"))
 }
 
