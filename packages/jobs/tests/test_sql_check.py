@@ -209,7 +209,10 @@ def test_synthetic_rows_have_the_shared_types_and_survive_a_join_and_a_threshold
         assert len(connection.execute(f"{groups} HAVING count(DISTINCT c.person) >= 20").fetchall()) >= 5
 
 
-SHAPED = {"homes": columns("ward:text home:text:HH-099999 zip:text:09999"), "visits": columns("home:text:9... visit:text:V999")}
+SHAPED = {
+    "homes": columns("ward:text home:text:HH-099999 zip:text:09999"),
+    "visits": columns("home:text:9... visit:text:V999"),
+}
 
 
 @pytest.mark.parametrize(

@@ -54,8 +54,8 @@ def changed(random: Random, changes: list[str | None]) -> tuple[dict[str, list[R
                 if "later years" in changes and isinstance(value, date):
                     row[column] = value + timedelta(days=800)
             if name == "customers":
-                row |= {"age": -99} if "missing code" in changes and at % 7 == 0 else {}
-                row |= {"region": "Wien"} if "new region" in changes and at % 4 == 0 else {}
+                row.update({"age": -99} if "missing code" in changes and at % 7 == 0 else {})
+                row.update({"region": "Wien"} if "new region" in changes and at % 4 == 0 else {})
             elif "outliers" in changes and at < 5:
                 row["amount"] = Decimal("1000000.00")
             written = {"customer" if column == "email" else column: value for column, value in row.items()}

@@ -71,7 +71,9 @@ shift
 """
 
 
-def cgs(directory: Path, *words: str | Path, refusal: str | None = None, service: dict | None = None) -> bytes:
+def cgs(
+    directory: Path, *words: str | Path, refusal: str | None = None, service: dict[str, str] | None = None
+) -> bytes:
     """Runs cgs, which must succeed unless the text of its `refusal` is given."""
     # All tests share the environments of jobs.
     target = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).parents[3] / "target")
@@ -134,7 +136,9 @@ def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iter
         yield Table.of(name, signed), directory / f"{name}.rows"
 
 
-def check_queries(tables: dict[str, list[Row]], provided: Iterator[tuple[Table, Path]], directory: Path, key: str) -> None:
+def check_queries(
+    tables: dict[str, list[Row]], provided: Iterator[tuple[Table, Path]], directory: Path, key: str
+) -> None:
     described = {}
     with Database(directory, memory=256 << 20, threads=1) as database:
         for table, path in provided:
@@ -174,6 +178,7 @@ def service(purpose: str, tmp_path: Path) -> Iterator[dict[str, str]]:
     """Yields the environment of a contract for jobs or for queries."""
     command = [os.environ["CGS_BIN"], "dev", *BUDGET * (purpose == "queries"), "--", sys.executable, "-c", SERVE]
     with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as dev:
+        assert dev.stdout
         yield json.loads(dev.stdout.readline())
 
 
@@ -197,7 +202,9 @@ def check_stored(tables: dict[str, list[Row]], directory: Path) -> None:
 
 @pytest.mark.parametrize("purpose", ["jobs", "queries"])
 @pytest.mark.parametrize("seed", SEEDS[::2])
-def test_monthly_refreshes_give_true_figures_or_ask_once(seed: int, purpose: str, service: dict, tmp_path: Path) -> None:
+def test_monthly_refreshes_give_true_figures_or_ask_once(
+    seed: int, purpose: str, service: dict[str, str], tmp_path: Path
+) -> None:
     """Each of three refreshes brings a change that lasts. Any two consecutive cases have every change."""
     random = Random(seed)
     styles = {name: STYLES[random.choice(list(STYLES))] for name in COLUMNS}
@@ -208,11 +215,22 @@ def test_monthly_refreshes_give_true_figures_or_ask_once(seed: int, purpose: str
         tables, exported = changed(random, changes[: month + 1])
         for name, rows in exported.items():
             path = save(name, rows, styles[name], None, tmp_path)
-            provide = ["--profile", "ada", "data", "provide", "trial", path, "--to", service["CGS_DATA_DIR"], *options]
-            answer = ANSWERS.get((change, name)) if (change, purpose) != ("outliers", "jobs") else None
+            provide = [
+                "--profile",
+                "ada",
+                "data",
+                "provide",
+                "trial",
+                str(path),
+                "--to",
+                service["CGS_DATA_DIR"],
+                *options,
+            ]
+            answer = ANSWERS.get((change or "", name)) if (change, purpose) != ("outliers", "jobs") else None
             if answer:
                 cgs(tmp_path, *provide, refusal=answer.partition("=")[0], service=service)
-            cgs(tmp_path, *provide, *["--column", answer] * bool(answer), service=service)
+                provide += ["--column", answer]
+            cgs(tmp_path, *provide, service=service)
             opened = cgs(tmp_path, "data", "open", f"ada/{name}", "--to", "-", service=service)
             (tmp_path / f"{name}.rows").write_bytes(opened)
         if purpose == "jobs":

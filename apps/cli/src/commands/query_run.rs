@@ -211,13 +211,14 @@ pub(crate) async fn fetch_query(contract: &str, named: &str, session: &Session) 
     if is_query(&exact) && (is_query(&prefixed) || matches!(later, Ok(Some(_)))) && !is_whole_id {
         return Err(ambiguous_name(contract, named));
     }
-    if let Some(later) = later? {
+    // Without both responses, the name could be ambiguous.
+    let has_failed = |why: &ClientError| !is_unknown(why) && !matches!(why, ClientError::Id { .. });
+    if let Some(later) = later?.filter(|_| !exact.as_ref().is_err_and(has_failed)) {
         return Ok(later);
     }
     let found = match (exact, prefixed) {
         (exact, _) if is_whole_id => exact,
-        // Without both responses, the name could be ambiguous.
-        (Err(why), _) | (_, Err(why)) if !is_unknown(&why) && !matches!(why, ClientError::Id { .. }) => Err(why),
+        (Err(why), _) | (_, Err(why)) if has_failed(&why) => Err(why),
         (exact, Ok(prefixed)) if !is_query(&exact) => Ok(prefixed),
         (exact, _) => exact,
     };

@@ -134,7 +134,8 @@ impl ShapeCensus {
         let ids: Vec<&str> = self.sample.values().map(|id| stored(id)).collect();
         let shape_of = |percent| numbered_shape(&ids, percent).or_else(|| fixed_shape(&ids, percent))?.parse().ok();
         let shape = shape_of(MIN_PERCENT).unwrap_or_else(KeyShape::any);
-        (ids.len() >= MIN_PEOPLE).then(|| KeyShape { is_partial: shape_of(WHOLE_PERCENT).is_none(), ..shape })
+        (ids.len() >= MIN_PEOPLE)
+            .then(|| KeyShape { is_partial: shape_of(WHOLE_PERCENT).as_ref() != Some(&shape), ..shape })
     }
 }
 
@@ -163,11 +164,12 @@ fn numbered_shape(ids: &[&str], percent: usize) -> Option<String> {
     let numbers = ids.iter().filter_map(|id| id.get(prefix.len()..));
     // The shortest and the longest percent can be test entries or mistakes.
     let lengths = numbers.clone().map(str::len).sorted().collect_vec();
-    let least = *lengths.get(ids.len() / 100)?;
-    let most = *lengths.iter().nth_back(ids.len() / 100)?;
+    let outliers = (ids.len() / 100).max(2);
+    let least = *lengths.get(outliers)?;
+    let most = *lengths.iter().nth_back(outliers)?;
     let with_zeros = numbers.filter(|number| number.len() > 1 && number.starts_with('0')).collect_vec();
     let padded = with_zeros.iter().filter(|number| number.len() == least).count();
-    let first = if padded * 100 > ids.len() && padded * 2 > with_zeros.len() { '0' } else { '9' };
+    let first = if padded > outliers && padded * 2 > with_zeros.len() { '0' } else { '9' };
     Some(format!("{prefix}{first}{}{}", "9".repeat(least - 1), if most > least { OPEN_END } else { "" }))
 }
 
@@ -221,6 +223,14 @@ mod tests {
     #[test]
     fn few_ids_have_no_shape_however_many_rows_they_have() {
         assert_eq!(shape((0..1000).map(|row| format!("smith{}", row % 19))), None);
+    }
+
+    #[test]
+    fn one_id_does_not_change_a_shape() {
+        for odd in ["7", "012345", "123456789"] {
+            let ids = (100_000..100_050).map(|id| id.to_string()).chain([odd.to_owned()]);
+            assert_eq!(shape(ids).as_deref(), Some("999999"));
+        }
     }
 
     #[test]

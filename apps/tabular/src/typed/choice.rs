@@ -149,16 +149,19 @@ impl ColumnChoice {
                 self.remove(opposite);
             }
         }
+        let newly_declines = other.has(Flag::NoShape) && !self.has(Flag::NoShape);
         self.flags |= other.flags;
         self.range = other.range.or(self.range);
         self.row_limit = other.row_limit.or(self.row_limit);
         self.zone = other.zone.clone().or(self.zone);
         // A confirmation is about the IDs as they were read and shared at that time.
-        let is_outdated = (other.prefix.is_some() && other.prefix != self.prefix)
-            || (other.has(Flag::NoShape) && !self.has(Flag::NoShape));
+        let is_outdated = newly_declines || (other.prefix.is_some() && other.prefix != self.prefix);
         self.shape.take_if(|shape| is_outdated && !shape.is_any());
         self.prefix = other.prefix.clone().or(self.prefix);
         self.shape = other.shape.clone().or(self.shape);
+        if self.has(Flag::NoShape) {
+            self.shape = self.shape.map(|_| KeyShape::any());
+        }
         self.missing.retain(|word| !other.kept.contains(word));
         self.kept.retain(|word| !other.missing.contains(word));
         self.missing = self.missing.iter().chain(&other.missing).unique().cloned().collect();

@@ -154,8 +154,12 @@ impl Table {
 
     /// Returns the shape that the other parties see of the IDs in the file with this `report`.
     pub fn shared_shape<'a>(&self, report: &'a ConversionSummary) -> Option<&'a KeyShape> {
-        let declines = self.answers.get(&self.person.column).is_some_and(|answers| answers.has(Flag::NoShape));
-        report.shape.as_ref().filter(|shape| !declines && !shape.is_any())
+        report.shape.as_ref().filter(|shape| self.shape_refusal().is_none() && !shape.is_any())
+    }
+
+    /// Returns the choice that keeps the shape of the IDs private, if the owner has made it.
+    pub fn shape_refusal(&self) -> Option<ColumnChoice> {
+        self.answers.get(&self.person.column)?.has(Flag::NoShape).then(|| Flag::NoShape.into())
     }
 
     /// Adds to a file's `report` the question about IDs that would not match the `known` ones.

@@ -23,7 +23,7 @@ pub struct Exclusions {
     pub added: BTreeSet<String>,
     /// The columns whose shape the parties do not see, by lower-case name.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) shapeless: BTreeSet<String>,
+    pub shapeless: BTreeSet<String>,
 }
 
 impl Exclusions {

@@ -144,8 +144,8 @@ fn d248_refresh_asks_if_more_than_one_percent_of_the_ids_have_another_form() {
     let options = Options { shapes: [("household".to_owned(), known)].into(), ..Options::default() };
     let file = households(|number| format!("HH-{number:06}"));
     assert!(plan(&upload(file.replacen("HH-", "HH", 10)), &options).is_ok());
-    for count in [30, 1000] {
-        let [question] = questions(refusal(file.replacen("HH-", "HH", count), &options)).try_into().unwrap();
+    for (prefix, count) in [("HH", 30), ("CU-", 30), ("HH", 1000)] {
+        let [question] = questions(refusal(file.replacen("HH-", prefix, count), &options)).try_into().unwrap();
         assert_eq!(question.choices.last().unwrap().0.to_string(), "shape:any");
     }
 }
@@ -158,6 +158,18 @@ fn d248_confirmation_ends_when_the_ids_are_read_or_shared_differently() {
     for (choice, asks) in [("", false), ("household=prefix:X", true), ("household=no-shape", true)] {
         assert_eq!(plan(&upload(&file), &known(after(&first, choice))).is_err(), asks, "{choice}");
     }
+}
+
+#[test]
+fn d248_public_description_never_states_a_private_shape() {
+    let mut table = guess(households(|id| id.to_string()).as_bytes(), u64::MAX, Some("household"))
+        .unwrap()
+        .table("a/b", "c")
+        .unwrap();
+    for choice in ["shape:99...", "no-shape"].repeat(2) {
+        table.apply("household", &choice.parse().unwrap());
+    }
+    assert_eq!(table.to_document()["table"]["answers"]["household"], "no-shape+shape:any");
 }
 
 #[test]

@@ -293,7 +293,7 @@ async fn fill_after_exclusions(
     Ok(false)
 }
 
-/// Returns whether it has left out a column.
+/// Returns whether it has left out a column, or the shape of the IDs.
 async fn preset_exclusions(
     fields: &mut TableFields,
     form: &[(String, String)],
@@ -321,6 +321,11 @@ async fn preset_exclusions(
                 fields.rows = "several".to_owned();
             }
         }
+    }
+    let person = fields.person.and_then(|number| fields.columns.get(number));
+    if let Some((person, refusal)) = person.zip(earlier.as_ref().and_then(Table::shape_refusal)) {
+        fields.answers = format!("{}\n{}={refusal}", fields.answers, person.header).trim_start().to_owned();
+        is_changed = true;
     }
     Ok(is_changed)
 }

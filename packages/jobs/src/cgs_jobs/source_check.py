@@ -30,7 +30,7 @@ class Problem:
 
     file: str
     line: int | None
-    code: Literal["SyntaxError", "MissingLibrary", "ShadowedModule", "InvalidSql"]
+    code: Literal["SyntaxError", "MissingLibrary", "ShadowedModule", "InvalidSql", "AmbiguousSql"]
     message: str
 
     def __str__(self) -> str:

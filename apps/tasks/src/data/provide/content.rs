@@ -122,7 +122,11 @@ impl Content {
         let mut next = known.clone();
         match self {
             Self::Raw(_) => {}
-            Self::Imported(table) => next = table.plan.exclusions(),
+            Self::Imported(table) => {
+                next = table.plan.exclusions();
+                // A removed column can come back.
+                next.shapeless.extend(known.shapeless.iter().cloned());
+            }
             Self::Table(table) => {
                 next.hidden = table.original().hidden.or(known.hidden);
                 next.added.clear();

@@ -322,7 +322,7 @@ impl CurrentData {
             let mut before = agreed.iter().flat_map(Schema::columns);
             let previous = self.shapes.for_column(&self.owner, &self.name, &column.name.to_lowercase()).previous;
             before.any(|(name, kind)| name == column.name && kind != column.kind)
-                || column.shape.as_ref().zip(previous).is_some_and(|(shape, previous)| !shape.agrees(&previous))
+                || previous.is_some_and(|previous| !column.shape.as_ref().is_some_and(|shape| shape.agrees(&previous)))
         };
         let altered = table.plan.report().columns.iter().filter(is_altered);
         let altered: Vec<String> = altered.map(|column| column.name.to_lowercase()).collect();

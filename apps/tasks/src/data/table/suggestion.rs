@@ -68,8 +68,8 @@ pub async fn suggest(
     Ok((table, found))
 }
 
-/// Removes from a suggestion the columns that the owner has excluded, or that its `inherited` description left out.
-/// Returns their headers.
+/// Removes from a suggestion the columns that the owner has excluded, or that its `inherited` description left out,
+/// and keeps a private shape private. Returns those columns' headers.
 pub fn keep_out(suggested: &mut Table, inherited: Option<&Table>, exclusions: &Exclusions) -> Vec<String> {
     let mut omitted = Vec::new();
     suggested.columns.retain(|name, column| {
@@ -80,6 +80,9 @@ pub fn keep_out(suggested: &mut Table, inherited: Option<&Table>, exclusions: &E
     });
     if let Rows::Several(order) = &mut suggested.rows {
         order.take_if(|name| !suggested.columns.contains_key(name.as_str()));
+    }
+    if let Some(refusal) = inherited.and_then(Table::shape_refusal) {
+        suggested.apply(&suggested.person.column.clone(), &refusal);
     }
     omitted
 }
@@ -195,4 +198,19 @@ async fn read(original: &Original, options: ReadOptions, key: Option<ContractKey
         found.map_err(|why| to_cli_error(why, &original.place(), &original.place()))
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d248_shape_stays_private_in_an_amended_contract() {
+        let found = tabular::guess("id,v\n1,2\n".as_bytes(), u64::MAX, Some("id")).unwrap();
+        let mut suggested = found.table("ada/a", "privacy").unwrap();
+        let mut inherited = suggested.clone();
+        inherited.apply("id", &"no-shape".parse().unwrap());
+        keep_out(&mut suggested, Some(&inherited), &Exclusions::default());
+        assert!(suggested.shape_refusal().is_some());
+    }
 }

@@ -46,9 +46,6 @@ class Origin:
     #: Whether those values have been cast to another type.
     is_cast: bool = False
 
-    def without_tables(self) -> "Origin":
-        return Origin(column=self.column, is_cast=self.is_cast)
-
 
 @dataclass(frozen=True)
 class Operand:
@@ -203,25 +200,26 @@ def _output(operator: Node) -> tuple[list[Origin], bool]:
         return [_origin(one, children, columns) for one in expressions], True
     if kind == "LOGICAL_LIMIT" and (number := operator["offset_val"].get("constant_integer", 0) - FIRST_OFFSET) > 0:
         return [replace(one, column=(number, at)) for at, one in enumerate(_columns(children)[0])], True
+    if kind in _KEEP_COLUMNS and operator.get("join_type", "INNER") in ("INNER", "LEFT", "RIGHT", "OUTER", "FULL"):
+        return _columns(children)
+    columns, is_complete = _regrouped(operator)
+    return [Origin(column=one.column, is_cast=one.is_cast) for one in columns], is_complete
+
+
+def _regrouped(operator: Node) -> tuple[list[Origin], bool]:
+    """Traces the columns of an operator whose rows do not correspond to those of its tables."""
+    kind, children = operator["type"], operator.get("children", [])
     if kind == "LOGICAL_AGGREGATE_AND_GROUP_BY":
         columns, _ = _columns(children)
-        groups = (_origin(one, children, columns).without_tables() for one in operator.get("groups", []))
+        groups = (_origin(one, children, columns) for one in operator.get("groups", []))
         return [*groups, *(Origin() for _ in operator.get("expressions", []))], True
-    if kind == "LOGICAL_CTE_REF" and "definition" in operator:
-        definition = operator["definition"]
-        columns, is_complete = definition["output"] = definition.get("output") or _output(definition)
-        return [one.without_tables() for one in columns], is_complete
+    if kind == "LOGICAL_CTE_REF" and (definition := operator.get("definition")):
+        output: tuple[list[Origin], bool] = definition.get("output") or _output(definition)
+        definition["output"] = output
+        return output
     if kind == "LOGICAL_COMPARISON_JOIN" and operator.get("join_type") in ("MARK", "SEMI", "ANTI"):
-        return [one.without_tables() for one in _columns(children[:1])[0]], False
-    if kind not in _KEEP_COLUMNS or operator.get("join_type", "INNER") not in (
-        "INNER",
-        "LEFT",
-        "RIGHT",
-        "OUTER",
-        "FULL",
-    ):
-        return [], False
-    return _columns(children)
+        return _columns(children[:1])[0], False
+    return [], False
 
 
 def _in_condition(node: Node, text: SqlText) -> Iterator[Comparison]:
