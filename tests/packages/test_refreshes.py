@@ -202,4 +202,4 @@ def test_d248_refresh_names_exactly_the_jobs_that_it_breaks_and_they_spend_no_ru
     assert re.findall(r"(\w+) \(version.*wrong results", said) == ["rooms"]
     release(everybody, "cgs job run study rooms --wait")
     everybody[HOST].run("cgs result open study rooms --to rooms")
-    assert (everybody[HOST].home / "rooms/result.csv").read_text().split()[-1] == "400.0"
+    assert (everybody[HOST].home / "rooms/outputs/result.csv").read_text().split()[-1] == "400.0"

@@ -150,12 +150,11 @@ impl fmt::Display for Report {
         let width = widths.max().unwrap_or_default().min(MAX_NAME_WIDTH);
         for column in &self.columns {
             write!(f, "\n  {:width$}  ", column.name)?;
+            let shape = column.shape.as_ref().map(|shape| format!(", like {shape}")).unwrap_or_default();
+            let kind = format!("{}{shape}", column.kind);
             match column.missing {
-                Some(missing @ 1..) => write!(f, "{:14}  {missing} missing", column.kind)?,
-                _ => write!(f, "{}", column.kind)?,
-            }
-            if let Some(shape) = &column.shape {
-                write!(f, "\n      The IDs look like {shape}, which the parties see if you share the columns.")?;
+                Some(missing @ 1..) => write!(f, "{kind:14}  {missing} missing")?,
+                _ => f.write_str(&kind)?,
             }
             for normalisation in &column.normalisations {
                 write!(f, "\n      {}", normalisation.text)?;

@@ -210,7 +210,7 @@ fn report(run: &Run, has_waited: bool, people: &MemberDirectory, session: &Sessi
         context.note(format!("note: {note}"));
     }
     if let Some(next) = text::next_step_of_run(run, session.me(), people, context) {
-        context.note(format!("the run has ended\n{next}"));
+        context.note(next);
         return Ok(());
     }
     if !run.stage.is_executing() {

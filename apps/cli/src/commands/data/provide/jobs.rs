@@ -18,8 +18,8 @@ use crate::{context::Context, hints, output::confirmation};
 #[command(next_help_heading = "Tables for jobs")]
 #[group(id = "for_jobs", conflicts_with_all = ["raw", "for_queries"])]
 pub(super) struct JobTableArgs {
-    /// Show the columns' names and types to the contract's parties, who never see the values [default: as before, or
-    /// else asked on a terminal]
+    /// Show the columns' names, types and shapes of IDs to the contract's parties, who never see the values [default: as
+    /// before, or else asked on a terminal]
     #[arg(long, conflicts_with = "no_share_columns")]
     share_columns: bool,
     /// Keep the columns' names and types from the other parties
@@ -122,7 +122,7 @@ fn decide_sharing(args: &JobTableArgs, table: &ImportedTable, current: &CurrentD
     if let Some(shares) = given.or(current.default_sharing(table)) {
         return Ok(shares);
     }
-    match confirmation::ask("show these names and types to the parties?")? {
+    match confirmation::ask("show the parties these names, types and shapes?")? {
         None if before.is_some() => bail!(
             "nothing was provided, because the parties would see the names of new columns. Pass --share-columns or \
              --no-share-columns"
